@@ -4,7 +4,7 @@ VENV := .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.stamp
 
-.PHONY: help setup run test check fast lint types layers reference fault bench format deb clean
+.PHONY: help setup run test check fast lint types layers reference soak fault bench format deb clean
 
 help:            ## list the targets
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 16
@@ -30,6 +30,7 @@ run: setup       ## one node, data under ./var, on http://localhost:8088
 lint: setup
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
+	$(BIN)/python -m tests.tidy
 
 types: setup
 	$(BIN)/mypy
@@ -47,21 +48,19 @@ fast: setup
 
 check: lint types layers fast  ## lint, types, floors and fast tests: under a minute
 
-# The types are looked at meanwhile: many tests wait for something. A test that fails only beside others is named as
-# flaky, and has to be mended before anything else.
+# mypy runs alongside the tests, many of which only wait. Only tests marked `flaky` are rerun after a failure.
 test: lint layers        ## everything that has to pass, under twenty minutes on two cores; of one part: make test ROOM=storage/index
 	$(BIN)/mypy & types=$$!; \
-	$(BIN)/pytest -n 2 --cache-clear --hypothesis-profile=quick $(TESTS); tests=$$?; \
-	if [ $$tests = 1 ]; then \
-		failed=$$(sed -n 's/^  "\(.*\)": true,\{0,1\}$$/FLAKY: \1/p' .pytest_cache/v/cache/lastfailed); \
-		echo "What failed runs once more, alone:"; \
-		$(BIN)/pytest -x --hypothesis-profile=quick --last-failed && tests=0 && echo "$$failed"; \
-	fi; \
+	$(BIN)/pytest -n 2 --hypothesis-profile=quick $(TESTS); tests=$$?; \
 	wait $$types && exit $$tests
 
 # SEED and N choose the statements.
 reference: setup ## the whole table and random statements beside an influxd: make reference SEED=7 N=5000
 	$(BIN)/python -m tests.reference --seed $(or $(SEED),1) --count $(or $(N),2000)
+
+# Without SEED, every run uses new seeds.
+soak: setup      ## search for bugs with the model-based test, property tests and fuzzers: make soak MINUTES=30
+	$(BIN)/python -m tests.soak --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED))
 
 # SEED chooses the faults. Needs root, iproute2 and iptables. docs/fault-campaign.md says what is done and checked.
 fault: setup     ## break nodes for a while and check what they hold: make fault MINUTES=40 SEED=7

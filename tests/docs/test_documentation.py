@@ -163,16 +163,16 @@ def test_every_decision_record_is_indexed_and_has_all_sections() -> None:
         assert re.findall(r"^## (.+)$", text, re.MULTILINE) == ["Context", "Options", "Choice", "Consequences"]
 
 
-@pytest.mark.parametrize("path", PAGES, ids=relative)
-def test_relative_links_have_a_target(path: Path) -> None:
+def test_relative_links_have_a_target() -> None:
     broken = []
-    for target in LINK.findall(path.read_text(encoding="utf-8")):
+    links = [(path, target) for path in PAGES for target in LINK.findall(path.read_text(encoding="utf-8"))]
+    for path, target in links:
         if re.match(r"[a-z]+:", target):
             continue
         name, _, anchor = target.partition("#")
         file = (path.parent / name).resolve() if name else path
         if not file.exists() or (anchor and anchor not in anchors(file.read_text(encoding="utf-8"))):
-            broken.append(target)
+            broken.append(f"{relative(path)}: {target}")
     assert broken == []
 
 

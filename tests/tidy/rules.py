@@ -1,0 +1,169 @@
+"""Source rules that ruff does not check: function length, pure modules, unsafe calls, unfinished work, assertions."""
+
+from __future__ import annotations
+
+import ast
+import re
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+PRODUCT_MODULES = ("dsdbd/**/*.py", "dsdb_cli/**/*.py", "client/**/*.py")
+MAX_FUNCTION_LINES = 60
+
+# Modules without input and output: they get the time, random numbers and data as arguments.
+PURE_MODULES = (
+    "dsdbd/meta/recovery.py",
+    "dsdbd/model/**/*.py",
+    "dsdbd/influxql/**/*.py",
+    "dsdbd/meta/state/*.py",
+    "dsdbd/meta/apply/*.py",
+    "dsdbd/meta/commands.py",
+    "dsdbd/meta/placement/*.py",
+    "dsdbd/cluster/membership/join_decision.py",
+    "dsdbd/query/plan/*.py",
+    "dsdbd/query/paging/*.py",
+    "dsdbd/query/output/documents.py",
+    "dsdbd/backup/flags.py",
+    "dsdbd/coordinator/backup/manifest.py",
+    "dsdbd/coordinator/backup/restore_plan.py",
+    "dsdbd/coordinator/writes/shard_mapper.py",
+    "dsdbd/coordinator/writes/consistency.py",
+    "dsdbd/coordinator/writes/recent_points.py",
+    "dsdbd/cluster/rpc/circuit_breaker.py",
+    "dsdbd/cluster/membership/peer_state.py",
+    "dsdbd/cluster/rpc/link_quality.py",
+    "dsdbd/cluster/clocks/hybrid_logical_clock.py",
+    "dsdbd/replication/handoff/coalesce.py",
+    "dsdbd/cluster/load/batched.py",
+    "dsdbd/replication/repair/comparison.py",
+    "dsdbd/replication/repair/schedule.py",
+    "dsdbd/replication/repair/progress.py",
+    "dsdbd/coordinator/reads/running_queries.py",
+    "dsdbd/coordinator/reads/slow_queries.py",
+    "dsdbd/sql/catalog/*.py",
+    "dsdbd/services/shard_groups.py",
+    "dsdbd/services/placement/replica_counts.py",
+    "dsdbd/services/continuous_query_schedule.py",
+    "dsdbd/services/delivery_queue.py",
+    "dsdbd/pgsql/messages/*.py",
+    "dsdbd/pgsql/statements/*.py",
+    "dsdbd/pgsql/values/*.py",
+    "dsdbd/pgsql/session_settings.py",
+    "dsdbd/pgsql/shelf.py",
+    "dsdbd/pgsql/sqlstate.py",
+)
+IMPURE_MODULES = {"asyncio", "socket", "os", "time", "random", "aiohttp", "structlog"}
+DANGEROUS_MODULES = {"pickle", "cPickle", "marshal", "shelve", "dill"}
+DANGEROUS_CALLS = {"eval", "exec"}
+
+# The brackets keep this file from matching its own pattern.
+UNFINISHED_WORK = re.compile(r"\b([T]ODO|[F]IXME|[X]XX)\b")
+
+
+def tracked_files(root: Path) -> list[Path]:
+    """Return all files under version control; without version control, all files in the project's directories."""
+    if (root / ".git").exists():
+        listed = subprocess.run(["git", "ls-files", "-z"], cwd=root, capture_output=True, check=True).stdout
+        paths = [root / name for name in listed.decode().split("\0") if name]
+    else:
+        folders = ("dsdbd", "dsdb_cli", "client", "tests", "docs", "etc", "packaging", ".ci")
+        paths = [path for name in folders for path in (root / name).rglob("*") if "__pycache__" not in path.parts]
+        paths += root.iterdir()
+    return [path for path in paths if path.is_file()]
+
+
+def functions(tree: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
+    for node in ast.walk(tree):
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            yield node
+
+
+def imported_modules(tree: ast.AST) -> set[str]:
+    """Return the top-level names of all absolute imports, also of those inside functions."""
+    names: set[str] = set()
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Import):
+            names.update(alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom) and node.level == 0 and node.module:
+            names.add(node.module)
+    return {name.partition(".")[0] for name in names}
+
+
+def long_functions(tree: ast.AST) -> list[str]:
+    lengths = [(node.name, (node.end_lineno or 0) - node.lineno + 1) for node in functions(tree)]
+    return [f"{name}: {lines} lines" for name, lines in lengths if lines > MAX_FUNCTION_LINES]
+
+
+def dangers(tree: ast.AST) -> list[str]:
+    calls = [
+        f"{node.func.id}() in line {node.lineno}"
+        for node in ast.walk(tree)
+        if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id in DANGEROUS_CALLS
+    ]
+    return calls + sorted(imported_modules(tree) & DANGEROUS_MODULES)
+
+
+def unguarded_decoders(tree: ast.AST) -> list[str]:
+    """Calls of msgspec that create a decoder for a type, which only dsdbd/decoding.py may do."""
+    found = []
+    for node in ast.walk(tree):
+        if not isinstance(node, ast.Call):
+            continue
+        called = ast.unparse(node.func)
+        typed = any(keyword.arg == "type" for keyword in node.keywords) or bool(node.args)
+        makes = called in ("msgspec.json.Decoder", "msgspec.msgpack.Decoder") and typed
+        decodes = called in ("msgspec.json.decode", "msgspec.msgpack.decode") and len(node.args + node.keywords) > 1
+        if makes or decodes or called == "msgspec.convert":
+            found.append(f"{called}() in line {node.lineno}")
+    return found
+
+
+def has_assertion(tree: ast.AST) -> bool:
+    """Whether there is an assertion, or a call of pytest.raises, pytest.warns or pytest.fail."""
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Assert):
+            return True
+        if (
+            isinstance(node, ast.Attribute)
+            and isinstance(node.value, ast.Name)
+            and node.value.id == "pytest"
+            and node.attr in {"raises", "warns", "fail"}
+        ):
+            return True
+    return False
+
+
+def impure_imports(tree: ast.AST) -> list[str]:
+    return sorted(imported_modules(tree) & IMPURE_MODULES)
+
+
+def violations(root: Path) -> Iterator[str]:
+    """Yield one message for each violation in the repository at ``root``."""
+
+    def matching(*patterns: str) -> set[Path]:
+        return {path for pattern in patterns for path in root.glob(pattern)}
+
+    product, pure, tests = matching(*PRODUCT_MODULES), matching(*PURE_MODULES), matching("tests/**/test_*.py")
+    decoder_users = matching("dsdbd/**/*.py") - {root / "dsdbd/decoding.py"}
+    rules = [
+        (product, long_functions, f"function is longer than {MAX_FUNCTION_LINES} lines"),
+        (product, dangers, "unpickling or evaluation"),
+        (decoder_users, unguarded_decoders, "typed decoder outside dsdbd/decoding.py"),
+        (pure, impure_imports, "pure module imports an I/O module"),
+    ]
+    for path in sorted(product | tests):
+        tree, name = ast.parse(path.read_text(encoding="utf-8")), path.relative_to(root)
+        for paths, check, problem in rules:
+            if path in paths:
+                yield from (f"{name}: {problem}: {found}" for found in check(tree))
+        if path in tests and not has_assertion(tree):
+            yield f"{name}: test module has no assertion"
+    for path in tracked_files(root):
+        try:
+            lines = path.read_text(encoding="utf-8").splitlines()
+        except UnicodeDecodeError:
+            continue  # a binary file
+        for number, line in enumerate(lines, 1):
+            if UNFINISHED_WORK.search(line):
+                yield f"{path.relative_to(root)}:{number}: note of unfinished work: {line.strip()[:100]}"
