@@ -145,7 +145,9 @@ class Applications:
         routes: list[web.RouteDef] = []
         if services & API:
             routes += self._client_routes()
-            routes += [web.options(path, _preflight) for path in dict.fromkeys(route.path for route in routes)]
+            checks = self._health.balancer_checks()
+            paths = dict.fromkeys(route.path for route in routes)
+            routes += [web.options(path, _options(checks.get(path))) for path in paths]
             routes += [*self._cluster_admin.routes(), *self._backup.routes()]
         node_api = self._node_api
         if Service.META in services:
@@ -191,5 +193,13 @@ class Applications:
         return handler
 
 
-async def _preflight(_: web.Request) -> web.StreamResponse:
-    return web.Response(status=204)
+def _options(check: Handler | None) -> Handler:
+    """Return the handler of OPTIONS, which is a browser's preflight request or a load balancer's health check."""
+
+    async def handler(request: web.Request) -> web.StreamResponse:
+        if check is None or "Origin" in request.headers:
+            return web.Response(status=204)
+        response = await check(request)
+        return web.Response(status=204) if response.status < 300 else response
+
+    return handler

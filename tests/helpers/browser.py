@@ -21,7 +21,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
 
 PROGRAM = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
+LOOPBACK_NAME = "dsdb.test"
+"""A host name that the browser resolves to loopback but treats as remote: it sends no ``Sec-Fetch-*`` headers there."""
 _FLAGS = (
+    f"--host-resolver-rules=MAP {LOOPBACK_NAME} 127.0.0.1",
     "--headless",
     "--disable-gpu",
     "--disable-quic",

@@ -18,7 +18,8 @@ from dsdbd.coordinator.writes.consistency import parse_consistency
 from dsdbd.decoding import decode_json
 from dsdbd.errors import RequestError
 from dsdbd.http.server.request_body import read_body
-from dsdbd.http.server.responses import json_response, stream_body
+from dsdbd.http.server.responses import json_response
+from dsdbd.http.server.streaming import stream_body
 from dsdbd.version import VERSION
 
 if TYPE_CHECKING:

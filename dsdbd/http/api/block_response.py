@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 import structlog
 from aiohttp import web
 
-from dsdbd.http.server.middleware import STREAMING
+from dsdbd.http.server.streaming import finish_stream, start_stream
 from dsdbd.limits import CLIENT_STALL_TIMEOUT_S
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Awaitable, Iterator
 
 log = structlog.get_logger("query")
 _BLOCK_BYTES = 1 << 18
@@ -68,13 +68,14 @@ class BlockResponse:
         if self._response is None:
             self._response = web.StreamResponse(headers=self.headers)
             self._response.content_type = self._content_type
-            self._response.enable_chunked_encoding()
-            self._request[STREAMING] = True
             self._pack(self._response)
-            await self._response.prepare(self._request)
+            await start_stream(self._request, self._response)
+        await self._unless_stalled(self._response.write(block))
+
+    async def _unless_stalled(self, sending: Awaitable[None]) -> None:
         try:
             async with asyncio.timeout(self._stall_timeout_s):
-                await self._response.write(block)
+                await sending
         except TimeoutError:
             log.warning("client stalled, connection closed", timeout_s=self._stall_timeout_s)
             if self._request.transport is not None:
@@ -89,7 +90,7 @@ class BlockResponse:
             return whole
         if self._held:
             await self.write(bytes(self._held))
-        await self._response.write_eof()
+        await self._unless_stalled(finish_stream(self._request, self._response))
         return self._response
 
     def _pack(self, response: web.StreamResponse) -> None:

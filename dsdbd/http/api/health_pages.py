@@ -15,6 +15,8 @@ from dsdbd.meta import recovery
 from dsdbd.version import INFLUXDB_VERSION, VERSION
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
     from dsdbd.coordinator.services import Services
     from dsdbd.http.api.metrics.page import MetricsPage
     from dsdbd.http.auth.authorizer import Authorizer
@@ -50,6 +52,10 @@ class HealthPages:
             web.get("/cluster/status", self._cluster),
             web.post("/api/v2/query", self._flux),
         ]
+
+    def balancer_checks(self) -> dict[str, Callable[[web.Request], Awaitable[web.StreamResponse]]]:
+        """Return the checks that OPTIONS runs, by path. HAProxy checks with OPTIONS by default, and with ``/``."""
+        return {"/": self._ready, "/ready": self._ready, "/health": self._health, "/ping": self._ping}
 
     async def _flux(self, _: web.Request) -> web.StreamResponse:
         """Refuse Flux, a language that DSDB does not have."""

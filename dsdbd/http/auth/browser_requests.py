@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 
     Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
+PAGE_HEADER = "X-DSDB-Page"
+"""Sent by the node's web UI. CORS does not allow this header, so a page of another origin cannot send it."""
 _EMBEDDED_TYPES = ("text/html", "image/", "text/css", "video/", "audio/")
 """The first types in Accept when a page embeds the answer; scripts send other ones."""
 _STANDARD_PORTS = (80, 443)
@@ -49,6 +51,9 @@ def is_of_other_site(headers: Mapping[str, str], method: str, local: LocalAddres
         return True
     if site:
         return site == "cross-site"
+    if PAGE_HEADER in headers:
+        # Host cannot be compared with Origin if a proxy has rewritten it, as nginx does by default.
+        return False
     here = _host(headers.get("Host", ""))
     if origin:
         return _host(origin) != here
@@ -149,7 +154,8 @@ def refuse_other_site(
         page = request.headers.get("Origin") or request.headers.get("Referer") or "another site"
         raise Forbidden(
             f"a browser sent this for a page of {page[:100]}, which may change nothing here. Use the shell dsdb or a "
-            "program; a page of yours may do it with a user's name and password, where [http] auth-enabled is true"
+            "program; a page of yours may do it with a user's name and password, where [http] auth-enabled is true. "
+            "If this is the node's own page behind a proxy, configure the proxy to send X-Forwarded-For"
         )
 
 

@@ -15,7 +15,7 @@ from urllib.parse import parse_qsl
 from dsdbd.errors import RequestError, Unauthenticated
 from dsdbd.http.api.writes.formats import Target, target_of
 from dsdbd.http.auth.credentials import Credentials, UserPassword, credentials_of
-from dsdbd.http.server.request_params import as_meant, check_epoch
+from dsdbd.http.server.request_params import as_meant, epoch_problem
 from dsdbd.http.server.responses import JSON, content_type_for
 from dsdbd.text.redaction import RedactedText, redact
 
@@ -142,11 +142,10 @@ def _parse_line(first: bytes) -> RequestLine | None:
     try:
         pairs = parse_qsl(query, keep_blank_values=True, errors="strict")
         params = as_meant(dict(reversed(pairs)))  # of several with one name the first one counts
-        check_epoch(params)
         target = None if path == "/query" else target_of(params)
     except (ValueError, RequestError):
         return None
-    if params.get("pretty") == "true":
+    if params.get("pretty") == "true" or epoch_problem(params):
         return None
     # Writes repeat their target, and each query is another one, which the log searches if it shows it.
     shown = path_qs if target is None else RedactedText(redact(path_qs))

@@ -10,6 +10,7 @@ from aiohttp import web
 from dsdbd.cluster.rpc.client import KEPT_ALIVE, TAG_ALIVE, TAG_ANSWER, TAG_ERROR
 from dsdbd.errors import DSDBError
 from dsdbd.http.server.responses import error_body
+from dsdbd.http.server.streaming import finish_stream, start_stream
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine
@@ -36,7 +37,7 @@ async def keep_alive(request: web.Request, work: asyncio.Future[bytes]) -> web.S
     """Send keep-alive bytes until ``work`` is done, then its result or its error."""
     response = web.StreamResponse()
     response.content_type = KEPT_ALIVE
-    await response.prepare(request)
+    await start_stream(request, response)
     while not work.done():
         await response.write(TAG_ALIVE)
         await asyncio.wait({work}, timeout=KEEPALIVE_S)
@@ -47,5 +48,5 @@ async def keep_alive(request: web.Request, work: asyncio.Future[bytes]) -> web.S
     else:
         await response.write(TAG_ANSWER)
         await response.write(answer)
-    await response.write_eof()
+    await finish_stream(request, response)
     return response

@@ -10,7 +10,7 @@ from aiohttp import web
 from dsdbd.coordinator.statements.show_repairs import own_repairs
 from dsdbd.errors import Unavailable
 from dsdbd.http.internal.keepalive import answer_when_done
-from dsdbd.http.server.responses import stream_body
+from dsdbd.http.server.streaming import stream_body
 
 if TYPE_CHECKING:
     from dsdbd.coordinator.services import Services

@@ -10,7 +10,8 @@ from aiohttp import web
 from dsdbd.cluster.load.rate_limiter import RateLimiter
 from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.errors import RequestError, ShardUnavailable
-from dsdbd.http.server.responses import json_response, stream_body
+from dsdbd.http.server.responses import json_response
+from dsdbd.http.server.streaming import stream_body
 from dsdbd.replication.repair.shard_sync import ShardSync
 from dsdbd.replication.transfer.file_server import FileServer
 from dsdbd.replication.transfer.final_sync import FinalSync

@@ -13,6 +13,7 @@ from dsdbd.errors import BodyTooLarge, DSDBError, RequestError
 from dsdbd.http.server.request_metrics import REQUESTS
 from dsdbd.http.server.request_stats import QUERY_PATHS, WRITE_PATHS
 from dsdbd.http.server.responses import FROM_NODE, USER_NAME, error_response, request_id
+from dsdbd.http.server.streaming import STREAMING
 from dsdbd.limits import MAX_LOGGED_HEADER_CHARS, MAX_LOGGED_PATH_CHARS
 from dsdbd.text.redaction import RedactedText, redact
 
@@ -25,8 +26,6 @@ if TYPE_CHECKING:
     Middleware = Callable[[web.Request, Handler], Awaitable[web.StreamResponse]]
 
 log = structlog.get_logger("http")
-STREAMING = web.RequestKey("streaming", bool)
-"""Key of a request whose answer is being sent piece by piece."""
 _CLIENT_GONE = 499
 _LONG_PATHS = tuple(f"{path}?" for path in (*QUERY_PATHS, *WRITE_PATHS))
 """Requests whose URL holds statements and targets, which people search the log for."""
@@ -50,7 +49,7 @@ async def answer_errors(request: web.Request, handler: Handler) -> web.StreamRes
         text = "404 page not found\n" if error.status == 404 else "Method Not Allowed\n"
         return web.Response(status=error.status, text=text, headers={**allow, "X-Content-Type-Options": "nosniff"})
     except ConnectionError:
-        return _client_gone()
+        return _broken_off(request) if request.get(STREAMING) else _client_gone()
     except Exception:
         log.exception("internal error in a request", method=request.method, path=redact(request.path_qs))
         if request.get(STREAMING):

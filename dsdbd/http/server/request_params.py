@@ -36,8 +36,9 @@ def check_encoding(sent: bytes) -> None:
         raise RequestError("a parameter is not UTF-8 text: send its letters beyond ASCII in UTF-8, not in Windows-1252")
 
 
-def check_epoch(params: Mapping[str, str]) -> None:
-    """Raise RequestError for a unit of times that is not known: the numbers would be taken for others."""
+def epoch_problem(params: Mapping[str, str]) -> str:
+    """Return a message if ``epoch`` is not a known time unit, otherwise an empty string."""
     unit = params.get("epoch")
-    if unit and unit not in PRECISION_NS:
-        raise RequestError(f'invalid epoch "{unit}" (use n, ns, u, us, ms, s, m or h; without it times are RFC 3339)')
+    if not unit or unit in PRECISION_NS:
+        return ""
+    return f'invalid epoch "{unit}" (use n, ns, u, us, ms, s, m or h; without it times are RFC 3339)'

@@ -17,7 +17,7 @@ from dsdbd.text.typed_text import visible_in_json
 from dsdbd.version import INFLUXDB_VERSION, VERSION
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
+    from collections.abc import Callable
 
 JSON = "application/json"
 CSV = "text/csv"
@@ -37,10 +37,12 @@ _CORS_HEADERS = (
     "Accept, Accept-Encoding, Authorization, Content-Length, Content-Type, User-Agent, X-CSRF-Token, "
     "X-HTTP-Method-Override"
 )
+"""Must never include ``browser_requests.PAGE_HEADER``."""
 ERROR_CODE = "X-DSDB-Error-Code"
 """Header with the stable code of an error."""
 _FORMATTED_PATHS = frozenset(("/query", "/write", "/api/v2/write"))
-_MAX_HEADER_CHARS = 1024
+_MAX_HEADER_BYTES = 1024
+"""By default, nginx replaces a response whose headers exceed 4 KiB in total with status 502."""
 _GREGORIAN = 0x01B21DD213814000
 """Steps of 100 ns from the start of the Gregorian calendar, where UUIDs count from, to the Unix epoch."""
 
@@ -119,21 +121,6 @@ def json_response(value: object, *, status: int = 200) -> web.Response:
     return web.Response(status=status, body=msgspec.json.encode(value) + b"\n", content_type=JSON)
 
 
-async def stream_body(
-    request: web.Request, response: web.StreamResponse, pieces: AsyncIterator[bytes]
-) -> web.StreamResponse:
-    """Send ``response`` with a body that is made meanwhile.
-
-    An error before the first piece is answered like any other; a later one breaks off the connection.
-    """
-    async for piece in pieces:
-        if not response.prepared:
-            await response.prepare(request)
-        await response.write(piece)
-    await response.write_eof()
-    return response
-
-
 async def add_common_headers(request: web.Request, response: web.StreamResponse) -> None:
     """Version, request id and CORS headers of every answer, added just before it is sent."""
     headers = response.headers
@@ -194,4 +181,4 @@ def header_text(text: str) -> str:
     """Text that may stand in a header: one line, bounded. Letters beyond ASCII are sent in UTF-8, as InfluxDB does."""
     if not text.isprintable():
         text = "".join(char if char.isprintable() else " " for char in text)
-    return text[:_MAX_HEADER_CHARS]
+    return text.encode()[:_MAX_HEADER_BYTES].decode(errors="ignore")

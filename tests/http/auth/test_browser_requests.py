@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from dsdbd.http.auth.browser_requests import LocalAddress, changes, may_change
+from dsdbd.http.auth.browser_requests import PAGE_HEADER, LocalAddress, changes, may_change
 from dsdbd.influxql import parse
 
 LOOPBACK, NETWORK = LocalAddress("127.0.0.1", 8088), LocalAddress("192.0.2.1", 8088)
@@ -64,6 +64,14 @@ def test_a_page_with_a_password_is_a_client_and_what_it_only_shows_is_not() -> N
     assert not allowed(FORM | BASIC, login_required=True)
     assert allowed(FORM, login_required=True, has_credentials=True)
     assert not allowed(FORM, has_credentials=True)
+
+
+def test_the_own_page_is_recognized_when_a_proxy_rewrites_the_host() -> None:
+    proxied = {**MOZILLA, "Host": "127.0.0.1:8088", "Origin": "http://db.lan"}
+    assert not allowed(proxied, local=LOOPBACK)
+    assert allowed(proxied | {PAGE_HEADER: "1"}, local=LOOPBACK)
+    rebound = {**MOZILLA, "Host": "other.example:8088", "Origin": "http://other.example:8088", PAGE_HEADER: "1"}
+    assert not allowed(rebound, local=LOOPBACK)
 
 
 def test_scripts_write_points_where_browsers_ask_first() -> None:

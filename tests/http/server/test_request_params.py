@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from dsdbd.errors import RequestError
-from dsdbd.http.server.request_params import as_meant, check_encoding, check_epoch
+from dsdbd.http.server.request_params import as_meant, check_encoding, epoch_problem
 
 
 def test_words_count_as_they_were_meant() -> None:
@@ -36,9 +36,8 @@ def test_letters_that_were_sent_broken_are_refused() -> None:
         check_encoding(b"q=w%E4rme")
 
 
-def test_an_unknown_epoch_is_refused() -> None:
+def test_an_unknown_epoch_is_reported() -> None:
     for unit in ("", "ns", "µ", "h"):
-        check_epoch({"epoch": unit})
-    check_epoch({})
-    with pytest.raises(RequestError, match='invalid epoch "days"'):
-        check_epoch({"epoch": "days"})
+        assert epoch_problem({"epoch": unit}) == ""
+    assert epoch_problem({}) == ""
+    assert epoch_problem({"epoch": "days"}).startswith('invalid epoch "days"')

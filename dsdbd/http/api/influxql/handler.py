@@ -25,9 +25,9 @@ from dsdbd.http.api.influxql.statement_runner import StatementRunner
 from dsdbd.http.auth.browser_requests import changes, refuse_other_site
 from dsdbd.http.server.aiohttp_connection import AiohttpConnection
 from dsdbd.http.server.client_disconnect import cancel_when_gone
-from dsdbd.http.server.middleware import STREAMING
 from dsdbd.http.server.request_form import parameters_of
 from dsdbd.http.server.responses import header_text, no_content, request_id
+from dsdbd.http.server.streaming import STREAMING
 from dsdbd.influxql import parse
 from dsdbd.limits import MAX_ASYNC_QUERIES, MAX_MSGPACK_BYTES_HELD
 from dsdbd.query import AnswerPart, QueryCancelled

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 import structlog
 
 from dsdbd.coordinator.reads.query_watch import watched
-from dsdbd.http.server.middleware import STREAMING
 from dsdbd.http.server.responses import USER_NAME
+from dsdbd.http.server.streaming import STREAMING
 from dsdbd.influxql import ast, ast_show, parse
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.limits import MAX_LOGGED_HEADER_CHARS, MAX_SHOWN_QUERY_CHARS

@@ -9,13 +9,15 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
+import msgspec
 import structlog
 
 from dsdbd.errors import DSDBError
 from dsdbd.http.api.block_response import BlockResponse, next_block
 from dsdbd.http.api.influxql.chunks import WholeChunker
 from dsdbd.http.api.influxql.result_events import NOT_EXECUTED, Chunking, ResultBegin, ResultEnd, ResultEvent
-from dsdbd.http.server.responses import ARROW, CSV, JSON, MSGPACK, accepted
+from dsdbd.http.server.request_params import epoch_problem
+from dsdbd.http.server.responses import ARROW, CSV, JSON, MSGPACK, accepted, header_text
 from dsdbd.limits import CLIENT_STALL_TIMEOUT_S, MAX_CHUNK_ROWS, SMALL_ANSWER_CELLS
 from dsdbd.query import (
     AnswerPart,
@@ -44,6 +46,8 @@ log = structlog.get_logger("query")
 _DEFAULT_CHUNK_ROWS = 10_000
 PARTIAL_HEADER = "X-DSDB-Partial"
 """Header of a response that misses shards which could not be read."""
+WARNING_HEADER = "X-DSDB-Warning"
+"""Header with a warning about the request's parameters."""
 Document = JsonDocument | CsvDocument | MsgpackDocument | ArrowDocument
 
 
@@ -89,6 +93,18 @@ class ResponseStream:
         self._pretty = self._content_type == JSON and form.get("pretty") == "true"
         self._epoch = form.get("epoch") or None
         self._csv = CsvWriter(self._epoch)
+        self._warning = ""
+        if problem := epoch_problem(form):
+            self._warning = self._body.headers[WARNING_HEADER] = header_text(f"{problem}: using nanoseconds")
+
+    def _with_warning(self, event: ResultEvent) -> ResultEvent:
+        """Add the warning about the request to the messages of the first statement.
+
+        Only JSON gets the message: hand-written MessagePack decoders cannot be relied on to skip an unexpected key.
+        """
+        if self._warning and self._content_type == JSON and isinstance(event, ResultBegin) and event.statement_id == 0:
+            return msgspec.structs.replace(event, messages=(*event.messages, ("warning", self._warning)))
+        return event
 
     # --- one document
 
@@ -99,8 +115,8 @@ class ResponseStream:
         statement_id = mark = 0
         partial = False
         try:
-            async for event in events:
-                match event:
+            async for produced in events:
+                match event := self._with_warning(produced):
                     case ResultBegin(statement_id, messages, partial=partial):
                         self._note_partial(partial=partial)
                         await self._body.add(_indented(indenter, document.begin(statement_id, messages)))
@@ -179,9 +195,10 @@ class ResponseStream:
         rows = min(_chunk_rows(self._form) or _DEFAULT_CHUNK_ROWS, MAX_CHUNK_ROWS)
         chunker: Chunker | WholeChunker = WholeChunker(ResultBegin(0))
         statement_id = 0
+        has_rows = False
         try:
-            async for event in events:
-                match event:
+            async for produced in events:
+                match event := self._with_warning(produced):
                     case ResultBegin(statement_id, messages, Chunking.ROWS, partial):
                         self._note_partial(partial=partial)
                         chunker = Chunker(statement_id, messages, rows)
@@ -189,16 +206,23 @@ class ResponseStream:
                         self._note_partial(partial=partial)
                         chunker = WholeChunker(event)
                     case AnswerPart():
+                        has_rows = True
                         await self._add_chunks(chunker.part(event), event.series)
                     case ResultEnd(error=None):
                         await self._add_chunks(chunker.end(), ())
+                        has_rows = False
+                    case ResultEnd(error=str(error)) if has_rows and self._content_type == CSV and self._body.is_begun:
+                        raise DSDBError(error)
                     case ResultEnd(error=error):
                         await self._add_chunk(StatementResult(statement_id, error=error))
         except DSDBError as error:
             if not self._body.is_begun:
                 raise
+            reason = self._late_error(error)
+            if self._content_type == CSV:
+                raise
             # The chunks before are complete; the last one has the error.
-            await self._add_chunk(StatementResult(statement_id, error=self._late_error(error)))
+            await self._add_chunk(StatementResult(statement_id, error=reason))
         return await self._body.finish()
 
     async def _add_chunks(self, chunks: Iterator[StatementResult], series: Iterable[SeriesRows | SeriesBlock]) -> None:

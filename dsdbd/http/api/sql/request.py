@@ -10,7 +10,7 @@ from dsdbd.decoding import json_decoder
 from dsdbd.errors import RequestError
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.request_form import FORMS, parameters_of, text_of
-from dsdbd.http.server.request_params import check_epoch
+from dsdbd.http.server.request_params import epoch_problem
 from dsdbd.http.server.responses import ARROW, CSV, JSON
 from dsdbd.model.timestamps import PRECISION_NS
 
@@ -79,12 +79,13 @@ async def read_request(request: web.Request, limit_bytes: int) -> SqlRequest:
             form = {**form, **{name: value for name, value in given.items() if value and name not in ("q", "params")}}
             text = body.q
             parameters = parameters if body.params is None else body.params
-            check_epoch(form)
         elif not is_form or b"=" not in b"".join(content.split(None, 1)[:1]):
             # curl -d sends any text as a form.
             text = text_of(content)
     if not text.strip():
         raise RequestError('missing required parameter "q": a statement in SQL')
+    if problem := epoch_problem(form):
+        raise RequestError(problem)
     epoch = form.get("epoch")
     return SqlRequest(
         text,

@@ -32,7 +32,9 @@ export async function send(path, options = {}) {
     try {
       // Without "omit" the browser would open a window of its own for the password.
       response = await fetch(path, {
-        ...options, credentials: "omit", headers: {...options.headers, ...(login && {Authorization: login})},
+        ...options, credentials: "omit",
+        // X-DSDB-Page identifies the node's own page, even behind a proxy that rewrites the Host header.
+        headers: {...options.headers, "X-DSDB-Page": "1", ...(login && {Authorization: login})},
       });
     } catch (error) {
       if (error.name === "AbortError") throw error;
