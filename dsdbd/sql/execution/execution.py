@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
 
 import duckdb
 import pyarrow as pa
+import structlog
 
 from dsdbd.errors import DSDBError
 from dsdbd.query import QueryCancelled
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from dsdbd.sql.execution.instance import Instance
     from dsdbd.sql.execution.reads import Reads
 
+log = structlog.get_logger("sql")
 BATCH_ROWS = 65_536
 _SMALL_ROWS = 1_024
 
@@ -101,7 +103,7 @@ class Execution:
             instance.add_table(place.database, place.schema, place.name, view, rows)
         for one in bound.tables:
             place, names = one.place, {f"c{number}": column.name for number, column in enumerate(one.columns)}
-            table = MeasurementTable(instance.read_rows, one.measurement, one.columns)
+            table = MeasurementTable(instance.read_rows, instance.note_failure, one.measurement, one.columns)
             instance.add_table(
                 place.database, place.schema, place.name, View(names, (one.measurement, one.columns)), table
             )
@@ -138,7 +140,9 @@ class Execution:
             table = tables[wanted.table_start]
             # DuckDB looks at every column once more for each condition.
             columns = [column for column in table.columns if column.name.lower() in bound.statement.columns]
-            parts = AggregateTable(self._instance.read_aggregates, table.measurement, columns, wanted)
+            parts = AggregateTable(
+                self._instance.read_aggregates, self._instance.note_failure, table.measurement, columns, wanted
+            )
             view = View(parts.names, (table.measurement, *columns, wanted.shape))
             name = self._instance.add_parts(view, parts)
             alias = "" if wanted.has_alias else f" AS {quoted(table.name.path[-1])}"
@@ -192,10 +196,14 @@ class Execution:
     def _error(self, error: Exception) -> BaseException:
         """What happened: a failed read and a cancellation come back from DuckDB as errors of its own."""
         self.is_instance_broken = isinstance(error, duckdb.FatalException | duckdb.InternalException)
-        if self._reads.failure is not None:
-            return self._reads.failure
+        failure = self._reads.failure
+        if isinstance(failure, DSDBError):
+            return failure
         if self._cancelled():
             return QueryCancelled(self._cancelled.reason)
+        if failure is not None:
+            log.error("internal error in a statement", exc_info=failure)
+            return DSDBError("internal error; the daemon's log has the details")
         bound = self._bound
         assert bound is not None, "only a statement that is bound can fail so"
         told = to_sql_error(str(error), bound.text)

@@ -167,6 +167,11 @@ class Instance:
         """The partial result that the statement reads that runs now."""
         return self._running().aggregate(measurement, plan)
 
+    def note_failure(self, error: Exception) -> None:
+        """Record why a scan of the running statement failed."""
+        if self.source is not None:
+            self.source.note_failure(error)
+
     def _running(self) -> RowSource:
         if self.source is None:
             raise SqlError("no statement runs")

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from dsdbd.errors import DSDBError, Forbidden
-from dsdbd.query import QueryCancelled
+from dsdbd.errors import Forbidden
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Coroutine, Iterator, Sequence
@@ -36,7 +34,7 @@ class Reads:
         self._loop = asyncio.get_running_loop()
         self.extents: dict[Measurement, Sequence[Extent]] = {}
         self.edge: EdgeRows | None = None
-        self.failure: BaseException | None = None
+        self.failure: Exception | None = None
 
     def wait(self, work: Coroutine[Any, Any, _Result]) -> _Result:
         """The result of work on the event loop."""
@@ -53,32 +51,28 @@ class Reads:
 
     def read(self, measurement: Measurement, plan: SelectPlan) -> Iterator[Any]:
         """The rows of a plan, for a scan of DuckDB."""
-        with self._reading(measurement):
-            if self.edge is not None:
-                plan = self.edge.limit(plan)
-            local = self._rows.read_locally(plan, self._cancelled, self._shards)
-            if local is not None:
-                yield from local
-            else:
-                yield from self._read_remotely(measurement, plan)
+        self._check_named(measurement)
+        if self.edge is not None:
+            plan = self.edge.limit(plan)
+        local = self._rows.read_locally(plan, self._cancelled, self._shards)
+        if local is not None:
+            yield from local
+        else:
+            yield from self._read_remotely(measurement, plan)
 
     def aggregate(self, measurement: Measurement, plan: SelectPlan) -> PartialResult:
         """The partial result of a plan, for a table of aggregates."""
-        with self._reading(measurement):
-            found = self._rows.aggregate_locally(plan, self._cancelled, self._shards)
-            return self.wait(self._rows.aggregate(plan, self._cancelled, self._shards)) if found is None else found
+        self._check_named(measurement)
+        found = self._rows.aggregate_locally(plan, self._cancelled, self._shards)
+        return self.wait(self._rows.aggregate(plan, self._cancelled, self._shards)) if found is None else found
 
-    @contextlib.contextmanager
-    def _reading(self, measurement: Measurement) -> Iterator[None]:
-        """Note why a read inside fails."""
-        try:
-            if measurement not in self.extents:
-                raise Forbidden(f'the statement reads "{measurement.name}" without naming it')
-            yield
-        except (DSDBError, QueryCancelled) as error:
-            # The first one ends the other reads.
-            self.failure = self.failure or error
-            raise
+    def note_failure(self, error: Exception) -> None:
+        """Record why a scan failed. The first failure is kept, because it stops the other scans."""
+        self.failure = self.failure or error
+
+    def _check_named(self, measurement: Measurement) -> None:
+        if measurement not in self.extents:
+            raise Forbidden(f'the statement reads "{measurement.name}" without naming it')
 
     def _read_remotely(self, measurement: Measurement, plan: SelectPlan) -> Iterator[Any]:
         """The next slice is read while DuckDB works on the last one."""

@@ -31,7 +31,12 @@ class AggregateTable(ScannedDataset):
     """A row for each group and time bucket. The measurement's own columns can only be used in conditions."""
 
     def __init__(
-        self, read: ReadAggregates, measurement: Measurement, columns: Sequence[Column], wanted: NearAggregates
+        self,
+        read: ReadAggregates,
+        on_failure: Callable[[Exception], None],
+        measurement: Measurement,
+        columns: Sequence[Column],
+        wanted: NearAggregates,
     ) -> None:
         self._read = read
         self._measurement = measurement
@@ -44,7 +49,7 @@ class AggregateTable(ScannedDataset):
         known += [(f"p{number}", name, kind) for number, (name, kind) in enumerate(parts)]
         self.names = {own: name for own, name, _ in known}
         """The names for statements by those of the schema."""
-        super().__init__(pa.schema([(own, kind) for own, _, kind in known]))
+        super().__init__(pa.schema([(own, kind) for own, _, kind in known]), on_failure)
 
     def batches(self, names: list[str], expression: Any) -> Iterator[Any]:
         """As ScannedDataset says. Raises ScanNeeded where DuckDB would test rows by columns that the parts lack."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 import msgspec
@@ -25,10 +25,14 @@ class Measurement(msgspec.Struct, frozen=True):
 
 
 class ScannedDataset(pyarrow.dataset.Dataset):  # type: ignore[misc]
-    """DuckDB asks it for ``schema`` and calls ``scanner`` with the columns and the conditions of a statement."""
+    """DuckDB asks it for ``schema`` and calls ``scanner`` with the columns and the conditions of a statement.
 
-    def __init__(self, schema: Any) -> None:
+    ``on_failure`` receives every exception of a scan. DuckDB only reports it as a string, with the Python traceback.
+    """
+
+    def __init__(self, schema: Any, on_failure: Callable[[Exception], None]) -> None:
         self._schema = schema
+        self._on_failure = on_failure
 
     @property
     def schema(self) -> Any:
@@ -39,7 +43,14 @@ class ScannedDataset(pyarrow.dataset.Dataset):  # type: ignore[misc]
         """What DuckDB reads: some columns of the rows that pass the filter."""
         names = list(self._schema.names) if columns is None else list(columns)
         schema = pa.schema([self._schema.field(name) for name in names])
-        return _Scan(schema, self.batches(names, filter))
+        return _Scan(schema, self._reporting_failure(names, filter))
+
+    def _reporting_failure(self, names: list[str], expression: Any) -> Iterator[Any]:
+        try:
+            yield from self.batches(names, expression)
+        except Exception as error:
+            self._on_failure(error)
+            raise
 
     @abstractmethod
     def batches(self, names: list[str], expression: Any) -> Iterator[Any]:

@@ -21,6 +21,9 @@ _TAG = pa.dictionary(pa.int32(), pa.string())
 class RowSource(Protocol):
     """Reads the rows of a plan for the statement that runs."""
 
+    def note_failure(self, error: Exception) -> None:
+        """Record why a scan failed."""
+
     def read(self, measurement: Measurement, plan: SelectPlan) -> Iterator[Any]:
         """Record batches as of ``query.RowBatches``. Blocks; raises what a read raises."""
 
@@ -68,12 +71,18 @@ def columns_of(schema: MeasurementSchema, *, with_nanoseconds: bool) -> tuple[Co
 class MeasurementTable(ScannedDataset):
     """All points of a measurement."""
 
-    def __init__(self, read: ReadRows, measurement: Measurement, columns: Sequence[Column]) -> None:
+    def __init__(
+        self,
+        read: ReadRows,
+        on_failure: Callable[[Exception], None],
+        measurement: Measurement,
+        columns: Sequence[Column],
+    ) -> None:
         self._read = read
         self._measurement = measurement
         self._columns = {f"c{number}": column for number, column in enumerate(columns)}
         self._roles = {name: column.role for name, column in self._columns.items()}
-        super().__init__(pa.schema([(name, column.type) for name, column in self._columns.items()]))
+        super().__init__(pa.schema([(name, column.type) for name, column in self._columns.items()]), on_failure)
 
     def batches(self, names: list[str], expression: Any) -> Iterator[Any]:
         """As ScannedDataset says."""
