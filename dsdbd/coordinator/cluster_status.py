@@ -225,7 +225,8 @@ def _answered(answer: StatusAnswer, newest: int, *, is_self: bool) -> dict[str, 
     """What the row of a node says that answers; ``newest``: index of the newest metadata that any node has."""
     return {
         "state": "up",
-        "version": answer.version,
+        # Version 0.2.0 reports itself as 0.1.0. Unlike the real 0.1.0, it reports whether it encrypts.
+        "version": "0.2.0" if answer.version == "0.1.0" and answer.encrypts is not None else answer.version,
         "applied_index": answer.applied_index,
         "lag": newest - answer.applied_index,
         "message": "; ".join(answer.problems),

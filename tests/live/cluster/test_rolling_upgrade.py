@@ -1,8 +1,9 @@
-"""Nodes of the first release are replaced by this version one after the other, while the cluster serves."""
+"""Nodes of each release are upgraded to this version one at a time, while the cluster serves requests."""
 
 from __future__ import annotations
 
 import contextlib
+import http.client
 import threading
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -10,16 +11,20 @@ from typing import TYPE_CHECKING, Any
 import pyarrow.parquet as pq
 import pytest
 
+from dsdbd.version import VERSION
 from tests.live.daemons import Daemon, wait_until
-from tests.live.released import released_environ
+from tests.live.released import RELEASES, released_environ
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from pathlib import Path
 
-    from tests.live.daemons import Cluster
+    from dsdbd.version import VERSION
+from tests.live.daemons import Cluster
 
 pytestmark = pytest.mark.slow
+
+BY_TIME_AND_TAG = ("time = {}", "id = '{}'")
 
 
 def beyond_loopback(cluster: Cluster, environ: Mapping[str, str], secret: Path, **settings: Sequence[str]) -> Daemon:
@@ -48,17 +53,19 @@ def stored_units(daemon: Daemon) -> list[str]:
 
 
 class Traffic:
-    """A client that writes and one that counts, through whichever node answers, until the end of the block.
+    """Clients that write, count and delete through whichever node responds, until the end of the block.
 
-    Points are written in turn, each until it is acknowledged: the answer to a query must have all that were before it.
+    Each write and delete is repeated until it is acknowledged, and every later query must reflect it.
+    ``conditions`` are templates for DELETE; ``rounds`` counts how often all of them have been applied.
     """
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, conditions: Sequence[str]) -> None:
         self._cluster = cluster
+        self._conditions = conditions
         self._ended = threading.Event()
-        self._threads = [threading.Thread(target=self._write), threading.Thread(target=self._count)]
+        self._threads = [threading.Thread(target=work) for work in (self._write, self._count, self._delete)]
         self._turn = 0
-        self.sent = self.acknowledged = self.answers = 0
+        self.sent = self.acknowledged = self.answers = self.rounds = 0
         self.wrong: list[str] = []
 
     def __enter__(self) -> Traffic:
@@ -78,7 +85,7 @@ class Traffic:
         self._turn += 1
         try:
             return ask(self._cluster.daemons[self._turn % 3])
-        except (OSError, ValueError):
+        except (OSError, ValueError, http.client.HTTPException):
             return None
 
     def _write(self) -> None:
@@ -103,6 +110,74 @@ class Traffic:
             if not before <= count <= self.sent:
                 self.wrong.append(f"{count} of {before} acknowledged and {self.sent} sent points")
 
+    def _delete(self) -> None:
+        """In each round, write one point for each condition and one more, then delete all but that last point."""
+        while not self._ended.is_set():
+            first = self.rounds * 10
+            numbers = range(first, first + len(self._conditions) + 1)
+            lines = "\n".join(f"pruned,id={number} v={number}i {number}" for number in numbers)
+            self._until_done(
+                lambda daemon, lines=lines: daemon.write(lines, db="live", consistency="quorum").status == 204 or None
+            )
+            for condition, number in zip(self._conditions, numbers, strict=False):
+                self._until_done(
+                    partial(rows_or_none, statement=f"DELETE FROM pruned WHERE {condition.format(number)}")
+                )
+            rows = self._until_done(partial(rows_or_none, statement="SELECT v FROM pruned"))
+            if rows is None:
+                return
+            self.rounds += 1
+            if [value for _, value in rows] != self.survivors():
+                self.wrong.append(f"after {self.rounds} rounds of deletes: {rows}")
+
+    def survivors(self) -> list[int]:
+        """Return the values that the finished rounds of deletes leave."""
+        return [number * 10 + len(self._conditions) for number in range(self.rounds)]
+
+    def _until_done(self, ask: Callable[[Daemon], Any]) -> Any:
+        """Repeat a request until it returns something other than None; return None if the traffic stops first."""
+        while not self._ended.is_set():
+            if (result := self._ask(ask)) is not None:
+                return result
+        return None
+
+
+def rows_or_none(daemon: Daemon, statement: str) -> list[list[Any]] | None:
+    result = daemon.query(statement, db="live", consistency="quorum").get("results", [{"error": "refused"}])[0]
+    return None if "error" in result else [row for series in result.get("series", ()) for row in series["values"]]
+
+
+@pytest.mark.parametrize("version", RELEASES)
+def test_writes_and_deletes_continue_during_a_rolling_upgrade(cluster: Cluster, tmp_path: Path, version: str) -> None:
+    cluster.grow(3, environ=released_environ(tmp_path / "released", version))
+    # Version 0.1.0 cannot delete by value.
+    conditions = BY_TIME_AND_TAG if version == "0.1.0" else (*BY_TIME_AND_TAG, "v = {}")
+    with Traffic(cluster, conditions) as traffic:
+
+        def wait_for_progress() -> None:
+            rounds, acknowledged = traffic.rounds, traffic.acknowledged
+            wait_until(lambda: traffic.rounds > rounds + 2 and traffic.acknowledged > acknowledged, "progress", 60)
+
+        wait_for_progress()
+        for upgraded, daemon in enumerate(cluster.daemons, 1):
+            daemon.stop()
+            wait_for_progress()
+            daemon.environ = {}
+            daemon.start()
+            expected = sorted([VERSION] * upgraded + [version] * (3 - upgraded))
+            wait_until(
+                lambda expected=expected: (
+                    sorted(node["version"] or "" for node in cluster.daemons[0].status()["nodes"]) == expected
+                ),
+                "the status shows which nodes are upgraded",
+            )
+            wait_for_progress()
+    assert traffic.wrong == []
+    for reader in cluster.daemons:
+        assert traffic.acknowledged <= reader.rows("SELECT count(v) FROM m", db="live")[0][1] <= traffic.sent
+        finished = reader.rows(f"SELECT v FROM pruned WHERE time < {traffic.rounds * 10}", db="live")
+        assert [value for _, value in finished] == traffic.survivors()
+
 
 def test_a_rolling_upgrade_keeps_every_point_and_then_raises_the_feature_level(
     cluster: Cluster, tmp_path: Path
@@ -116,7 +191,7 @@ def test_a_rolling_upgrade_keeps_every_point_and_then_raises_the_feature_level(
     cluster.wait_servers(3)
     cluster.daemons[0].query("CREATE DATABASE d WITH REPLICATION 3")
     written = 0
-    with Traffic(cluster) as traffic:
+    with Traffic(cluster, BY_TIME_AND_TAG) as traffic:
         for upgraded, daemon in enumerate(cluster.daemons):
             assert not any(is_raised(one) for one in cluster.daemons), f"with {upgraded} of 3 upgraded"
             daemon.stop()
@@ -200,3 +275,9 @@ def test_statements_about_times_are_answered_while_nodes_have_several_versions(
     assert upgraded.query(f"DELETE FROM m WHERE {either}", db="d") == {"results": [{"statement_id": 0}]}
     for daemon in cluster.daemons:
         assert values(daemon, "SELECT count(v) FROM m") == [596]
+    # Version 0.1.0 has no deletes by value. An upgraded node either applies one to every replica or rejects it.
+    for database, before in (("d", 596), ("copied", 600)):
+        error = upgraded.query("DELETE FROM m WHERE v >= 590", db=database).get("error")
+        assert error is None or error.endswith("upgrade it first")
+        for daemon in cluster.daemons:
+            assert daemon.rows("SELECT count(v) FROM m", db=database)[0][1] == (before if error else before - 10)

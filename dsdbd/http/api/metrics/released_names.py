@@ -1,6 +1,6 @@
 """The metrics of version 0.1.0 that have other names now, for dashboards and alerts made for them.
 
-To remove them, delete this module, its lines in ``page`` and its section in docs/reference/metrics.md.
+These names are part of the compatibility promise and must not be removed.
 """
 
 from __future__ import annotations
@@ -36,13 +36,15 @@ def released_families(counted: FiguresByTag, peers: FiguresByTag) -> Iterator[Me
     writes = counted["write"]
     outcomes = {"ok": "writeOk", "partial": "writePartial", "error": "writeError", "unknown": "writeTimeout"}
     places = {"local": "pointReqLocal", "remote": "pointReqRemote"}
-    yield gauges("dsdb_write_requests", "Deprecated: dsdb_writes_total.", "outcome", _renamed(writes, outcomes))
-    yield gauges("dsdb_write_points", "Deprecated: dsdb_replica_points_total.", "place", _renamed(writes, places))
-    yield gauges("dsdb_queries", "Deprecated: dsdb_query_seconds and others.", "name", counted["queryExecutor"])
+    yield gauges("dsdb_write_requests", "See also dsdb_writes_total.", "outcome", _renamed(writes, outcomes))
+    yield gauges("dsdb_write_points", "See also dsdb_replica_points_total.", "place", _renamed(writes, places))
+    yield gauges("dsdb_queries", "See also dsdb_query_seconds and others.", "name", counted["queryExecutor"])
     services = {name: counted[name] for name in _SERVICES if name in counted}
-    yield gauges("dsdb_services", "Deprecated: a metric for each figure.", "service name", _flat(services))
-    yield gauges("dsdb_peer", "Deprecated: dsdb_peer_up and others.", "peer name", _flat(peers))
-    yield gauges("dsdb_store", "Deprecated: dsdb_storage_head_bytes and others.", "name", counted.get("storage", {}))
+    yield gauges(
+        "dsdb_services", "Counters of each service; each also has its own metric.", "service name", _flat(services)
+    )
+    yield gauges("dsdb_peer", "See also dsdb_peer_up and others.", "peer name", _flat(peers))
+    yield gauges("dsdb_store", "See also dsdb_storage_head_bytes and others.", "name", counted.get("storage", {}))
 
 
 def _renamed(figures: Mapping[str, float], names: Mapping[str, str]) -> dict[str, float]:
