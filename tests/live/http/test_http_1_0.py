@@ -105,8 +105,10 @@ def test_keep_alive_works_for_responses_of_known_length(node: Daemon) -> None:
 @pytest.mark.parametrize("name", ["json", "csv", "arrow"])
 def test_a_late_error_resets_the_connection(node: Daemon, name: str) -> None:
     late = "SELECT CASE WHEN range < 500000 THEN range ELSE error('boom') END FROM range(600000)"
-    with pytest.raises(ConnectionResetError):
-        fetch(node, node.url("/sql", q=late, format=name), {})
+    with connect(node) as link, send(link, node.url("/sql", q=late, format=name), {}) as response:
+        assert response.status == 200
+        with pytest.raises(ConnectionResetError):
+            response.read()
 
 
 def test_a_crash_resets_the_connection(cluster: Cluster) -> None:

@@ -114,9 +114,9 @@ def test_a_response_that_fails_midway_is_incomplete_for_the_client(proxy: Daemon
 
 
 def test_a_long_error_message_fits_into_the_header_buffer(proxy: Daemon) -> None:
-    answer = request("POST", proxy.url("/write", db="d"), ("\N{THERMOMETER}" * 100 + "\n").encode() * 20)
+    answer = proxy.get("/sql", q="SELECT error(repeat('\N{THERMOMETER}', 2000))")
     assert answer.status == 400
-    assert "unable to parse" in answer.json["error"]
+    assert answer.json["error"] == "\N{THERMOMETER}" * 2000
 
 
 @pytest.mark.parametrize("program", ["nginx", "haproxy"])
