@@ -104,8 +104,8 @@ def _concat_field(cells: list[tuple[int, Column]], field_type: FieldType, rows: 
     columns = [column for _, column in cells]
     if columns and sum(map(len, columns)) == rows:
         plain = field_type is not FieldType.STRING and all(column.valid is None for column in columns)
-        if plain and len(columns) == rows > _FEW:
-            # Joining so many arrays takes three times as long.
+        if plain and len(columns) == rows > _FEW and all(len(column.values) == 1 for column in columns):
+            # Concatenating many arrays of one value takes three times as long.
             return Column(field_type, np.array([column.values.item() for column in columns], columns[0].values.dtype))
         return concat_columns(columns)
     if field_type is FieldType.STRING:
@@ -197,6 +197,9 @@ def fold_for_storage(rows: Rows) -> Rows:
     Rows of one series, time and version are merged. Of rows with different versions each keeps only the values that no
     newer row replaces, and is dropped when it has none. They are not merged: a value of a version in between may arrive
     later, and it must replace the older value but not the newer one.
+
+    The newest row of each series and time is always kept, even if it has no value: ``rows`` may hold only the fields
+    that a query reads, and the point still exists.
     """
     if len(rows) < 2:
         return rows
@@ -211,7 +214,7 @@ def fold_for_storage(rows: Rows) -> Rows:
             return rows
     starts = _starts(same)
     size = len(rows)
-    keep: npt.NDArray[np.bool_] = np.zeros(size, dtype=np.bool_)
+    keep: npt.NDArray[np.bool_] = np.append(~same, True)
     fields = {}
     for key, column in rows.fields.items():
         source = _last_valid(column.valid, starts, size)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 import pyarrow as pa
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -130,3 +131,22 @@ def test_fields_that_were_written_together_are_joined() -> None:
         ([1, 3], ["b"]),
         ([1], ["d"]),
     ]
+
+
+@settings(deadline=None, max_examples=examples(200))
+@given(batches, st.sets(st.sampled_from(sorted(TYPES))))
+def test_folding_a_subset_of_the_fields_keeps_every_point(written: list, keys: set[str]) -> None:
+    model = Model()
+    for version, rows in written:
+        model.write(version, rows)
+    chosen = concat_rows([make_rows(*one, HOSTS) for one in written], {key: TYPES[key] for key in keys})
+    expected = [(series, at, {key: cells[key] for key in keys & cells.keys()}) for series, at, cells in model.rows()]
+    assert visible(fold_for_storage(sort_rows(chosen))) == expected
+
+
+@pytest.mark.parametrize("lengths", [[1] * 12, [0, 2] + [1] * 10, [0] * 11 + [12], [0] * 12, [3, 0, 1]])
+def test_parts_of_any_lengths_are_concatenated(lengths: list[int]) -> None:
+    parts = np.split(np.arange(sum(lengths), dtype=np.float64), np.cumsum(lengths)[:-1])
+    columns = [(len(part), {"f": Column(FieldType.FLOAT, part)}) for part in parts]
+    ((_, joined),) = concat_fields(columns, {"f": FieldType.FLOAT})
+    assert joined.to_arrow().to_pylist() == list(range(sum(lengths)))
