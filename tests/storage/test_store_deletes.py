@@ -184,14 +184,41 @@ def check_sequence(
                 assert set(whole(shard).series("m", EVERY_SERIES).parsed()) == series
                 assert whole(shard).measurements() == (["m"] if left else [])
                 assert whole(shard).summary("m").tags == {key for one in series for key, _ in one.tags}
-                held = {key for row in left for key in row[2]}
-                assert held <= whole(shard).summary("m").fields.keys() and (
-                    left or not whole(shard).summary("m").fields
-                )
+                assert whole(shard).summary("m").fields.keys() == {key for row in left for key in row[2]}
         assert store.problems() == []
     finally:
         store.close()
         shutil.rmtree(home)
+
+
+@pytest.mark.parametrize("flushed_before", [False, True])
+@pytest.mark.parametrize("rows", [3, 40_000])
+def test_deleted_field_and_tag_stay_gone_after_the_tombstone_expires(
+    tmp_path: Path, rows: int, flushed_before: bool
+) -> None:
+    """Flushes and compactions write a column for a field or tag key whose rows they omit."""
+    store = open_store(tmp_path)
+    put(store, 1, [("", at, {"f": 1.0}) for at in range(rows)] + [("a", 1, {"i": 1}), ("", rows, {"s": "kept"})])
+    if flushed_before:
+        store.flush()
+    delete(store, 2, TagEquals("host", "a"))
+
+    def schema() -> tuple[set[str], set[str]]:
+        summary = whole(store.shard(1)).summary("m")
+        return set(summary.fields), set(summary.tags)
+
+    assert schema() == ({"f", "s"}, set())
+    store.flush()
+    purge(store)
+    assert store.shard(1).expire_tombstones(1 << 62) == 0
+    assert schema() == ({"f", "s"}, set())
+    store.close()
+    shutil.rmtree(tmp_path / "wal")  # a replay of the WAL would restore the tombstone
+    store = open_store(tmp_path)
+    assert store.shard(1).tombstones() == ()
+    assert schema() == ({"f", "s"}, set())
+    assert len(scan(store.shard(1))) == rows + 1
+    store.close()
 
 
 def retyped(version: int, rows: list) -> Batch:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from collections.abc import Set as AbstractSet
 from typing import Protocol
 
 import msgspec
@@ -41,6 +42,10 @@ class Block(Protocol):
     @property
     def fields(self) -> Mapping[str, FieldType]:
         """Fields that some row may have, with their types."""
+
+    @property
+    def nullable_fields(self) -> AbstractSet[str]:
+        """Fields that some row may lack; every row has a value of each other field."""
 
     @property
     def unique(self) -> bool:

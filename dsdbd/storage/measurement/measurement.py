@@ -20,6 +20,7 @@ from dsdbd.storage.measurement.shard_fields import ShardFields
 from dsdbd.storage.measurement.shard_series import ShardSeries
 from dsdbd.storage.path_names import escape_name
 from dsdbd.storage.scan.block_reader import ScanSource
+from dsdbd.storage.scan.live_content import LiveContent
 from dsdbd.storage.scan.run_selection import RunLookup
 from dsdbd.storage.segment.file_digest import BlockSums
 from dsdbd.storage.segment.reader import Segment
@@ -52,7 +53,7 @@ class Measurement(msgspec.Struct):
 
     ``directory``: of its segments, oldest first in ``segments``. ``fields``: those of the shard. ``next_number``: of
     the next segment file. ``deleted_from``: whether ``series`` may have some without any row. ``live``: by block the
-    tombstones it was compared with, and the series that still have rows.
+    tombstones it was compared with, and the series and fields that still have values.
 
     ``sums``: digests of single blocks. ``digest``: of all rows. ``ranges``: time ranges of the digests that replicas
     compared last, None while no replica compares; while they are known, new files get their digests at once.
@@ -67,7 +68,7 @@ class Measurement(msgspec.Struct):
     deleted_from: bool = False
     ranges: TimeRanges | None = None
     digest: CachedDigest | None = None
-    _live: weakref.WeakKeyDictionary[Block, tuple[tuple[Tombstone, ...], Int64s]] | None = None
+    _live: weakref.WeakKeyDictionary[Block, tuple[tuple[Tombstone, ...], LiveContent]] | None = None
     _sums: weakref.WeakKeyDictionary[Block, BlockSums] | None = None
     _lookups: weakref.WeakKeyDictionary[Block, RunLookup] | None = None
 
@@ -82,8 +83,8 @@ class Measurement(msgspec.Struct):
         return self.fields.of(self.name)
 
     @property
-    def live(self) -> weakref.WeakKeyDictionary[Block, tuple[tuple[Tombstone, ...], Int64s]]:
-        """By block the tombstones it was compared with, and the series that still have rows."""
+    def live(self) -> weakref.WeakKeyDictionary[Block, tuple[tuple[Tombstone, ...], LiveContent]]:
+        """By block the tombstones it was compared with, and the series and fields that still have values."""
         # Most of thousands of measurements never need this dictionary, nor the next ones.
         if self._live is None:
             self._live = weakref.WeakKeyDictionary()

@@ -49,6 +49,11 @@ class MemoryBlock:
         return MemoryBlock(runs_of(rows.series, rows.time_ns), rows.time_ns, rows.version, rows.fields)
 
     @property
+    def nullable_fields(self) -> set[str]:
+        """Fields that some row may lack."""
+        return {key for key, column in self.columns.items() if column.valid is not None}
+
+    @property
     def portions(self) -> Int64s:
         """The first row: all rows lie in one portion."""
         return self._runs.starts[:1]

@@ -132,11 +132,18 @@ class Segment:
                 self.tags[key] = name
             elif role == "field":
                 column = schema.field(name)
+                # Version 0.2.0 listed fields whose values were all deleted. Such a field must not hide a tag.
+                if column.nullable and key in self.tags and self._is_all_null(name):
+                    continue
                 self._field_columns[key] = name
                 self.fields[key] = Column.from_arrow(pa.array([], column.type)).type
                 if column.nullable:
                     nullable.add(key)
         self.nullable_fields = frozenset(nullable)
+
+    def _is_all_null(self, name: str) -> bool:
+        masks = (self._columns.decode([name], [group])[name].valid for group in range(self.row_groups))
+        return all(valid is not None and not valid.any() for valid in masks)
 
     @property
     def file_id(self) -> int:

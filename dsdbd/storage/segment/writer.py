@@ -12,7 +12,7 @@ import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from dsdbd.model.columns import ARROW_TYPES, Column, Int32s, Int64s
+from dsdbd.model.columns import ARROW_TYPES, Column, Int32s, Int64s, with_values
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.model.string_dictionary import StringDictionary
@@ -107,6 +107,7 @@ class SegmentWriter:
         self._pending: Rows | None = None
         self._runs: list[tuple[Int64s, Int64s, Int64s, Int64s]] = []
         self._groups: list[tuple[int, int, int]] = []
+        self._without_values = set(nullable)
         self._unique = True
         self._last: tuple[int, int] | None = None
 
@@ -147,6 +148,8 @@ class SegmentWriter:
             return
         self.rows += len(rows)
         self._note_runs(rows)
+        if self._without_values:
+            self._without_values -= with_values(rows.fields).keys()
         self._pending = rows if self._pending is None else concat_rows([self._pending, rows], self._types)
         self._write_groups(final=False)
 
@@ -157,7 +160,7 @@ class SegmentWriter:
         """
         self._write_groups(final=True)
         assert self._writer is not None, "a segment has rows"
-        series, runs = self._encode_runs()
+        series, tag_keys, runs = self._encode_runs()
         # Readers of Parquet follow the offsets in the footer and never see what lies between pages and footer.
         at = RunTableLocation(self._sink.tell(), len(runs), zlib.crc32(runs))
         self._sink.write(runs)
@@ -165,6 +168,11 @@ class SegmentWriter:
             (column.name, column.metadata[b"dsdb.role"].decode(), column.metadata[b"dsdb.key"].decode())
             for column in self._schema
         ]
+        # The schema was fixed before deleted rows were left out. The footer lists only the columns that have values.
+        empty = {("field", key) for key in self._without_values} | {
+            ("tag", key) for key in self._tags.keys() - tag_keys
+        }
+        columns = [column for column in columns if column[1:] not in empty]
         footer = SegmentFooter(self._format, self._measurement, columns, self._groups, self._unique, at, self._nanos)
         self._writer.add_key_value_metadata({METADATA_KEY: encode_footer(footer)})
         self._writer.close()
@@ -179,13 +187,16 @@ class SegmentWriter:
         self._unique = self._unique and self._last != first and not bool(same.any())
         self._last = int(rows.series[-1]), int(rows.time_ns[-1])
 
-    def _encode_runs(self) -> tuple[Int64s, bytes]:
+    def _encode_runs(self) -> tuple[Int64s, list[str], bytes]:
+        """Return the series of each run, the tag keys that these series have, and the encoded table of runs."""
         series, lengths, first_ns, last_ns = (np.concatenate(parts) for parts in zip(*self._runs, strict=True))
         # A series that was appended in pieces is one run.
         starts = series_starts(series)
         ends = np.append(starts[1:], len(series)) - 1
         tags = {key: texts.array(series[starts], large=True) for key, texts in self._tags.items()}
-        return series[starts], encode_runs(np.add.reduceat(lengths, starts), first_ns[starts], last_ns[ends], tags)
+        tags = {key: values for key, values in tags.items() if values.null_count < len(values)}
+        encoded = encode_runs(np.add.reduceat(lengths, starts), first_ns[starts], last_ns[ends], tags)
+        return series[starts], list(tags), encoded
 
     # --- row groups
 

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import numpy as np
 
 from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Bools, Int64s
+from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import Extent, MeasurementSummary
 from dsdbd.storage.blocks.block import Block, DamagedBlock
 from dsdbd.storage.blocks.tombstone import MeasurementTombstones, deletion_masks
@@ -16,7 +17,7 @@ from dsdbd.storage.measurement.head_table import READER_ROWS, HeadTable
 from dsdbd.storage.measurement.measurement import Measurement
 from dsdbd.storage.measurement.shared_rows import SharedRows, summary_of_shared
 from dsdbd.storage.nonblocking import check_may_read, check_may_wait, locked
-from dsdbd.storage.scan.live_series import live_series
+from dsdbd.storage.scan.live_content import LiveContent, live_content
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
@@ -28,8 +29,8 @@ _UNKNOWN = MeasurementSummary({}, frozenset(), ())
 class ShardSchema:
     """Finds the schema of one shard; every method may be called from any thread and may raise OSError.
 
-    After a deletion rows must be read to find the series that still have any. That is done once for each segment, and
-    for each block in memory, until there are other tombstones.
+    After a delete, rows must be read to find the series and fields that still have values. That is done once for each
+    segment and each block in memory, until the tombstones change.
     """
 
     def __init__(self, state: ShardState) -> None:
@@ -83,10 +84,10 @@ class ShardSchema:
             if not measurement.deleted_from:
                 return MeasurementSummary(measurement.types, measurement.series.tags, _extents(parts))
         check_may_wait()
-        live = np.flatnonzero(self.live_series(name))
-        if not len(live):
+        series, fields = self._live(name)
+        if not series.any():
             return _UNKNOWN
-        return MeasurementSummary(measurement.types, measurement.index.tag_keys(live), _extents(parts))
+        return MeasurementSummary(fields, measurement.index.tag_keys(np.flatnonzero(series)), _extents(parts))
 
     def only_shared(self, name: str) -> Sequence[SharedSegment] | None:
         """The shared segments, where a measurement has rows in no other place; None where it may. Raises WouldBlock."""
@@ -102,6 +103,10 @@ class ShardSchema:
 
     def live_series(self, name: str) -> Bools:
         """By series number whether the shard has a row that is not deleted; it has none of series beyond the end."""
+        return self._live(name)[0]
+
+    def _live(self, name: str) -> tuple[Bools, Mapping[str, FieldType]]:
+        """Return the mask of ``live_series``, and the fields that have a value which is not deleted."""
         state = self._state
         while not state.dropped:
             state.number_series(name)
@@ -110,7 +115,7 @@ class ShardSchema:
             if measurement is None:
                 break
             if not measurement.deleted_from:
-                return measurement.series.mask()
+                return measurement.series.mask(), measurement.types
             state.sort_new_rows(name, READER_ROWS)
             shared, of_shared = state.shared_blocks(name)
             with state.lock:
@@ -124,7 +129,7 @@ class ShardSchema:
                 tombstones = state.tombstones.of(name)
                 state.pin(segments)
             try:
-                self._compare_blocks(measurement, blocks, tombstones)
+                contents = [self._live_content(measurement, block, tombstones) for block in blocks]
             except DamagedBlock as error:
                 state.quarantine(measurement, error)
                 continue
@@ -136,10 +141,12 @@ class ShardSchema:
                 state.unpin(segments)
             with state.lock:
                 live: Bools = np.zeros(len(measurement.index), dtype=np.bool_)
-                for block in blocks:
-                    live[measurement.live[block][1]] = True
-            return live
-        return np.zeros(0, dtype=np.bool_)
+                types = dict(measurement.types)
+            for content in contents:
+                live[content.series] = True
+            with_values = {field for content in contents for field in content.fields.items()}
+            return live, dict(field for field in types.items() if field in with_values)
+        return np.zeros(0, dtype=np.bool_), {}
 
     def _has_rows(self, measurement: Measurement | None) -> bool:
         if measurement is None:
@@ -148,22 +155,20 @@ class ShardSchema:
             return bool(measurement.segments or measurement.series.count)
         return bool(self.live_series(measurement.name).any())
 
-    def _compare_blocks(
-        self, measurement: Measurement, blocks: Sequence[Block], tombstones: MeasurementTombstones
-    ) -> None:
-        """Find the series of each block that still have rows, unless that was done for the same tombstones."""
-        for block in blocks:
-            with self._state.lock:
-                if measurement.live.get(block, (None,))[0] == tombstones:
-                    continue
-            try:
-                series = block.runs().series
-                masks = deletion_masks(tombstones, series, measurement.index.select, MIN_NS, MAX_NS)
-                found = live_series(block, masks)
-            except CorruptData as error:
-                raise DamagedBlock(error.message, block) from error
-            with self._state.lock:
-                measurement.live[block] = tombstones, found
+    def _live_content(self, measurement: Measurement, block: Block, tombstones: MeasurementTombstones) -> LiveContent:
+        """Return the series and fields of a block that still have values; cached until the tombstones change."""
+        with self._state.lock:
+            cached = measurement.live.get(block)
+        if cached is not None and cached[0] == tombstones:
+            return cached[1]
+        try:
+            masks = deletion_masks(tombstones, block.runs().series, measurement.index.select, MIN_NS, MAX_NS)
+            content = live_content(block, masks)
+        except CorruptData as error:
+            raise DamagedBlock(error.message, block) from error
+        with self._state.lock:
+            measurement.live[block] = tombstones, content
+        return content
 
 
 def _extents(parts: Sequence[HeadTable | Segment | SharedRows]) -> tuple[Extent, ...]:

@@ -81,8 +81,8 @@ class ShardTombstones:
         after = add_tombstones(self.all, new)
         if len(after) > len(self.all) and len(after) > MAX_SHARD_TOMBSTONES:
             raise Overloaded(
-                f"shard {self._shard_id} keeps {MAX_SHARD_TOMBSTONES} deletions, as many as it may, until no older "
-                "write can arrive any more; delete wider ranges at once"
+                f"shard {self._shard_id} has reached the limit of {MAX_SHARD_TOMBSTONES} tombstones; retry after older "
+                "tombstones have expired"
             )
         if len(after) == len(self.all) + len(new) and len(self.all) >= _FEW and self._appended < len(self.all):
             # To write all of them again for each one would take longer and longer.

@@ -170,7 +170,7 @@ def test_the_number_of_tombstones_is_bounded(tmp_path: Path) -> None:
     (shard.directory / "tombstones.json").write_bytes(encode_tombstones(many))
     store.close()
     store = open_store(tmp_path)
-    with pytest.raises(Overloaded, match=f"shard 1 keeps {MAX_SHARD_TOMBSTONES} deletions"):
+    with pytest.raises(Overloaded, match=f"shard 1 has reached the limit of {MAX_SHARD_TOMBSTONES} tombstones"):
         store.shard(1).delete(Tombstone("m", None, -5, -5, 1))
     store.close()
 

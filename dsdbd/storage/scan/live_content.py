@@ -1,0 +1,89 @@
+"""Finds the series and fields of a block that still have values after deletes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+import numpy as np
+
+from dsdbd.model.columns import Bools, Int64s
+from dsdbd.model.field_type import FieldType
+from dsdbd.storage.blocks.block import Block
+from dsdbd.storage.blocks.row_ranges import coalesce
+from dsdbd.storage.blocks.rows import Rows
+from dsdbd.storage.blocks.tombstone import DeletionMask, deleted_rows
+
+_STEP_ROWS = 262_144
+"""Rows compared at once: a few milliseconds."""
+_FIELD_STEP_ROWS = 32_768
+"""Values of a field that are read in one step; they may be long strings."""
+
+
+class LiveContent(NamedTuple):
+    """The series numbers and the fields of the rows of a block that are not deleted."""
+
+    series: Int64s
+    fields: Mapping[str, FieldType]
+
+
+def live_content(block: Block, masks: Sequence[DeletionMask]) -> LiveContent:
+    """Return the series and fields of the rows that no mask hides; positions in ``masks`` are the runs of the block.
+
+    Raises CorruptData, OSError.
+    """
+    series = _live_series(block, masks) if masks else block.runs().series
+    if not len(series):
+        return LiveContent(series, {})
+    empty = _empty_fields(block, masks)
+    return LiveContent(series, {key: kind for key, kind in block.fields.items() if key not in empty})
+
+
+def _empty_fields(block: Block, masks: Sequence[DeletionMask]) -> set[str]:
+    """Return the nullable fields without a visible value; a field is read only up to its first live value."""
+    empty = set(block.nullable_fields)
+    for start in range(0, block.rows, _FIELD_STEP_ROWS):
+        if not empty:
+            break
+        rows = np.arange(start, min(start + _FIELD_STEP_ROWS, block.rows))
+        span = rows[:1], rows[-1:] + 1
+        runs = block.runs().starts.searchsorted(rows, side="right") - 1
+        hidden = deleted_rows(masks, Rows(runs, block.times(*span), block.versions(*span), {})) if masks else None
+        visible: Bools = np.ones(len(rows), dtype=np.bool_) if hidden is None else ~hidden
+        if visible.any():
+            valid = {key: block.column(key, *span).valid for key in empty}
+            empty = {key for key, mask in valid.items() if mask is not None and not mask[visible].any()}
+    return empty
+
+
+def _live_series(block: Block, masks: Sequence[DeletionMask]) -> Int64s:
+    """Return the series with a visible row; only runs whose first and last timestamps are deleted are read."""
+    runs = block.runs()
+    first: Bools = np.zeros(len(runs.series), dtype=np.bool_)
+    last: Bools = np.zeros(len(runs.series), dtype=np.bool_)
+    for one in masks:
+        first |= one.series & one.times.meets(runs.first_ns, runs.first_ns)
+        last |= one.series & one.times.meets(runs.last_ns, runs.last_ns)
+    doubtful = np.flatnonzero(first & last)
+    live: Bools = np.ones(len(runs.series), dtype=np.bool_)
+    ends = np.cumsum(runs.lengths[doubtful])
+    begin = 0
+    while begin < len(doubtful):
+        done = int(ends[begin - 1]) if begin else 0
+        end = max(begin + 1, int(np.searchsorted(ends, done + _STEP_ROWS, side="right")))
+        chosen = doubtful[begin:end]
+        live[chosen] = _have_rows(block, masks, chosen)
+        begin = end
+    return runs.series[live]
+
+
+def _have_rows(block: Block, masks: Sequence[DeletionMask], chosen: Int64s) -> Bools:
+    runs = block.runs()
+    starts, lengths = runs.starts[chosen], runs.lengths[chosen]
+    ranges = coalesce(starts, starts + lengths)
+    rows = Rows(np.repeat(chosen, lengths), block.times(*ranges), block.versions(*ranges), {})
+    hidden = deleted_rows(masks, rows)
+    if hidden is None:
+        return np.ones(len(chosen), dtype=np.bool_)
+    visible: Bools = np.logical_or.reduceat(~hidden, np.cumsum(lengths) - lengths)
+    return visible
