@@ -47,7 +47,7 @@ from dsdbd.query.output.thinning import SeriesThinner
 from dsdbd.query.paging.pager import paginate
 from dsdbd.query.paging.row_slices import RowSlices
 from dsdbd.query.paging.steps import Emit, Fetch, Steps
-from dsdbd.query.plan.deletion import MAX_NS, MIN_NS, Deletion, FieldCondition, plan_deletions
+from dsdbd.query.plan.deletion import MAX_NS, MIN_NS, Deletion, ValueDeletion, depends_on_fields, plan_deletions
 from dsdbd.query.plan.planner import plan_select
 from dsdbd.query.plan.prepared import PreparedPlan, prepare
 from dsdbd.query.plan.sources import divide_by_types, qualify_sources, select_measurements, sources_of
@@ -73,7 +73,6 @@ __all__ = [
     "Deletion",
     "Emit",
     "Fetch",
-    "FieldCondition",
     "Indenter",
     "JsonDocument",
     "Listing",
@@ -95,11 +94,13 @@ __all__ = [
     "StatementResult",
     "Steps",
     "TooManyRows",
+    "ValueDeletion",
     "add_listing",
     "decode_batches",
     "decode_partial",
     "decode_plan",
     "decode_schema",
+    "depends_on_fields",
     "divide_by_types",
     "encode_batches",
     "encode_error_msgpack",

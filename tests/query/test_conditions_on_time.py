@@ -13,7 +13,7 @@ from dsdbd.influxql.where import split_by_time
 from dsdbd.limits import MAX_TIME_RANGES
 from dsdbd.model.predicate import EVERY_SERIES, matches
 from dsdbd.model.series import Series
-from dsdbd.query import plan_deletions
+from dsdbd.query import MeasurementSchema, plan_deletions
 from tests.helpers.examples import examples
 from tests.query.query_engine import MemoryShard, Row, json_answer, parse_one
 
@@ -87,7 +87,9 @@ def test_rows_are_those_that_the_condition_holds_for(seed: int) -> None:
 @pytest.mark.parametrize("seed", range(examples(100)))
 def test_deletions_are_of_the_rows_that_the_condition_holds_for(seed: int) -> None:
     text, holds = condition(random.Random(seed), depth=3, fields=False)
-    found = plan_deletions(parse_one(f"DELETE FROM m WHERE {text}"), {"m": {"v"}}, 0)
+    found = plan_deletions(
+        parse_one(f"DELETE FROM m WHERE {text}"), {"m": MeasurementSchema({}, frozenset())}, {"v"}, 0
+    )
     for row in ROWS:
         deleted = [
             one

@@ -6,6 +6,7 @@ A ``Cancellation`` goes with a request to every place where its work is done, an
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from dsdbd import query
@@ -14,7 +15,7 @@ from dsdbd.coordinator.reads.running_queries import INTERRUPTED
 from dsdbd.query.select_limits import PointBudget
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Awaitable, Callable, Iterator, Sequence
 
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.query import OwnerAnswer
@@ -35,6 +36,15 @@ class Cancellation:
         # A plain flag instead of an Event: threads only read it, and each request costs less.
         self._set = False
         self._waiting: set[asyncio.Future[Any]] = set()
+
+    @contextlib.contextmanager
+    def reading(self, options: ReadOptions) -> Iterator[None]:
+        """Read with these options inside the block, whatever the client chose."""
+        before, self.options = self.options, options
+        try:
+            yield
+        finally:
+            self.options = before
 
     def cancel(self, reason: str = INTERRUPTED) -> None:
         """Stop the query's work on this node and its requests to others; call it on the event loop."""

@@ -7,6 +7,7 @@ from zoneinfo import ZoneInfo
 
 from dsdbd import query
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
+from dsdbd.errors import NotFound
 from dsdbd.influxql.where import split_condition
 from dsdbd.meta.state import lookups
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
@@ -18,6 +19,8 @@ if TYPE_CHECKING:
 
 Source = tuple[str, str]
 """Database and retention policy."""
+WITH_MIXED_FIELDS = b"mixed_fields"
+"""Argument of a schema request from a coordinator that can decode ``MeasurementSchema.mixed_fields``."""
 
 
 def shards_between(
@@ -25,15 +28,23 @@ def shards_between(
 ) -> tuple[ShardPlace, ...]:
     """The shards of a policy with times of an inclusive range. Raises NotFound."""
     owner, policy = lookups.database(state, database), lookups.policy(state, database, policy_name)
-    groups = lookups.groups_overlapping(policy, min_ns, max_ns)
-    return tuple(lookups.ShardPlace(owner, policy, group, shard) for group in groups for shard in group.shards)
+    return lookups.shards_overlapping(owner, policy, min_ns, max_ns)
 
 
 def requested_shards(state: MetaState, request: ReadRequest) -> tuple[ShardPlace, ...]:
-    """The shards that another coordinator names, as far as they are known. Raises NotFound."""
+    """Return the shards that another coordinator names, as far as they are known.
+
+    A delete by value also reads the schema and the rows of dropped shards that UNDROP can restore.
+    """
     wanted = set(request.shards)
-    places = shards_between(state, request.database, request.policy, MIN_TIME_NS, MAX_TIME_NS)
-    return tuple(place for place in places if place.shard.id in wanted)
+    try:
+        live = shards_between(state, request.database, request.policy, MIN_TIME_NS, MAX_TIME_NS)
+    except NotFound:
+        live = ()
+    places = tuple(place for place in live if place.shard.id in wanted)
+    if places or request.kind not in ("schema", "rows"):
+        return places
+    return tuple(place for place in lookups.dropped_shards(state) if place.shard.id in wanted)
 
 
 def schema_requests(
@@ -46,7 +57,7 @@ def schema_requests(
         assert policy is not None
         lookups.policy(state, database, policy)
         key = (database, policy)  # as the statement and so its plan have it: a policy may have another name
-        request = wanted.setdefault(key, ReadRequest("schema", *key, []))
+        request = wanted.setdefault(key, ReadRequest("schema", *key, [], WITH_MIXED_FIELDS))
         if isinstance(name, str):
             request.names.append(name)
         else:

@@ -1,4 +1,4 @@
-"""RowReader: the stored rows of a measurement as Arrow record batches, for SQL.
+"""RowReader: the stored rows of a measurement as Arrow record batches, for SQL and for deletes by value.
 
 Shards that this node may read are scanned while the rows are used. Others are asked for in slices of bounded size, each
 from one owner of every shard as in any query.
@@ -104,13 +104,32 @@ class RowReader:
         found: PartialResult = await cancelled.guard(self._work(merged, plan, answers))
         return found
 
-    async def read(
+    def read(
         self, plan: SelectPlan, extents: Sequence[Extent], cancelled: Cancellation, shards: Collection[int] = ()
     ) -> AsyncGenerator[list[Any], None]:
         """Lists of record batches, read from one owner of each shard. Raises as ``read_locally`` does.
 
         ``extents``: those of the measurement, from which the number of rows is estimated.
         """
+        return self._read(plan, extents, lambda part: self._places(part, shards), cancelled)
+
+    def read_shards(
+        self, plan: SelectPlan, extents: Sequence[Extent], places: Sequence[ShardPlace], cancelled: Cancellation
+    ) -> AsyncGenerator[list[Any], None]:
+        """Read like ``read`` from the given shards, which may be dropped shards."""
+
+        def overlapping(part: SelectPlan) -> tuple[ShardPlace, ...]:
+            return tuple(one for one in places if one.group.start_ns <= part.max_ns and one.group.end_ns > part.min_ns)
+
+        return self._read(plan, extents, overlapping, cancelled)
+
+    async def _read(
+        self,
+        plan: SelectPlan,
+        extents: Sequence[Extent],
+        places_of: Callable[[SelectPlan], tuple[ShardPlace, ...]],
+        cancelled: Cancellation,
+    ) -> AsyncGenerator[list[Any], None]:
         source = plan.sources[0]
         goal_rows = max(min(SLICE_ROWS, SLICE_VALUES // (len(plan.refs) + 1)), 1)
         slices = query.RowSlices(RowEstimate(extents, plan.min_ns, plan.max_ns), goal_rows)
@@ -120,7 +139,7 @@ class RowReader:
         while not slices.done:
             part = msgspec.structs.replace(plan, min_ns=slices.first_ns, max_ns=slices.last_ns)
             request = ReadRequest("rows", source.database, source.policy, [], most_rows=slices.most_rows)
-            found = ShardsRequest(request, self._places(part, shards), part, part.min_ns, part.max_ns)
+            found = ShardsRequest(request, places_of(part), part, part.min_ns, part.max_ns)
             answers = await self._scatter.gather(found, cancelled)
             if any(answer == b"" for answer in answers):
                 slices.advance(None)

@@ -25,7 +25,7 @@ from dsdbd.coordinator.reads.query_threads import QueryThreads
 from dsdbd.coordinator.reads.read_options import ReadLevel
 from dsdbd.coordinator.reads.row_reader import RowReader, merged
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ScatterGather, ShardsRequest
-from dsdbd.errors import NotFound, ShardUnavailable
+from dsdbd.errors import ShardUnavailable
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.meta.state import lookups
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
@@ -40,9 +40,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.queried_shards import Source
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
     from dsdbd.influxql import ast, ast_show
-    from dsdbd.meta.state import ShardGroup
     from dsdbd.meta.state.lookups import ShardPlace
-    from dsdbd.model.field_type import FieldType
     from dsdbd.query import MeasurementSchema, OwnerAnswer, PartialResult, SeriesBlock, SeriesRows, Steps
     from dsdbd.replication.repair.service import AntiEntropy
 
@@ -178,10 +176,7 @@ class SelectExecutor:
         await reach_index(self._node, request.metadata_index, self._node.config.cluster.shard_mapper_timeout_s / 2)
         if request.kind == "statement":
             return await self._pushdown.serve(request, cancelled)
-        try:
-            places = requested_shards(self._node.metadata.state, request)
-        except NotFound:
-            places = ()
+        places = requested_shards(self._node.metadata.state, request)
         if len(places) != len(request.shards):
             raise ShardUnavailable(
                 "this node's metadata does not hold all of the shards; they may just have been dropped"
@@ -205,16 +200,24 @@ class SelectExecutor:
             found[key] = query.merge_schemas(query.decode_schema(raw) for raw in answers if isinstance(raw, bytes))
         return found
 
-    async def field_types(
-        self, database: str, policy: str, group: ShardGroup, measurements: Sequence[str]
-    ) -> dict[str, dict[str, FieldType]]:
-        """By measurement the types of the fields that it has in a shard group. Raises NotFound, ShardUnavailable."""
-        request = ReadRequest("schema", database, policy, [], names=list(measurements))
-        times = group.start_ns, group.end_ns - 1
-        part = ShardsRequest(request, shards_between(self._node.metadata.state, database, policy, *times), None, *times)
-        answers = await self._scatter.gather(part, Cancellation())
-        found = query.merge_schemas(query.decode_schema(raw) for raw in answers if isinstance(raw, bytes))
-        return {name: dict(found[name].fields) if name in found else {} for name in measurements}
+    async def shard_schemas(
+        self,
+        places: tuple[ShardPlace, ...],
+        names: Sequence[str] | None,
+        cancelled: Cancellation,
+        min_ns: int = MIN_TIME_NS,
+        max_ns: int = MAX_TIME_NS,
+    ) -> dict[str, MeasurementSchema]:
+        """Return the schemas of measurements (None: all) in shards of one retention policy. Raises ShardUnavailable.
+
+        A quorum read completes the replicas for the given time range.
+        """
+        if not places:
+            return {}
+        wanted, patterns = ([], [""]) if names is None else (list(names), [])
+        request = ReadRequest("schema", places[0].database.name, places[0].policy.name, [], b"", wanted, patterns)
+        answers = await self._scatter.gather(ShardsRequest(request, places, None, min_ns, max_ns), cancelled)
+        return query.merge_schemas(query.decode_schema(raw) for raw in answers if isinstance(raw, bytes))
 
     def owners(self, database: str, policy: str, min_ns: int, max_ns: int) -> dict[int, list[ShardPlace]]:
         """The owner that a query would ask for each shard with times of a range; raises ShardUnavailable."""

@@ -10,15 +10,18 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from dsdbd.coordinator.reads.read_options import ReadLevel
-from dsdbd.coordinator.statements.delete import reading_everything
+from dsdbd.coordinator.reads.read_options import ReadLevel, ReadOptions
 from dsdbd.coordinator.statements.select_into import SelectInto
+from dsdbd.coordinator.writes.delete_targets import DeleteTargets
 from dsdbd.errors import DSDBError, NotFound, RequestError
 from dsdbd.influxql import ast
 from dsdbd.meta.commands import DropMeasurementSchema
 from dsdbd.meta.state import lookups
+from dsdbd.model.field_type import FieldType, field_of
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from dsdbd.coordinator.statements.context import StatementContext
     from dsdbd.meta.state.meta_state import RetentionPolicy
 
@@ -35,10 +38,11 @@ async def alter_measurement(statement: ast.AlterMeasurement, context: StatementC
     if not statement.new_name:
         raise RequestError("the new name of the measurement is empty")
     version = await context.services.deleter.choose_version()
-    policies = lookups.database(context.node.metadata.state, database).policies.values()
-    concerned = [policy for policy in policies if policy.schema.get(statement.name)]
+    owner = lookups.database(context.node.metadata.state, database)
+    targets = DeleteTargets(context.services.reader, owner, context.cancelled)
+    concerned = await targets.policies_with(statement.name, list(owner.policies.values()))
     # The old points are deleted: one that only one owner has would be lost.
-    with reading_everything(context, ReadLevel.ALL):
+    with context.cancelled.reading(ReadOptions(ReadLevel.ALL)):
         if not await _has_points(statement.name, concerned, context):
             raise NotFound(f'measurement not found: "{statement.name}"')
         if await _has_points(statement.new_name, concerned, context):
@@ -46,8 +50,9 @@ async def alter_measurement(statement: ast.AlterMeasurement, context: StatementC
         await _copy(statement, concerned, version, context)
     for policy in concerned:
         await context.services.deleter.delete_older(policy, statement.name, version)
-    # Clients that still write the old name keep the types of its fields.
-    if not await _has_points(statement.name, concerned, context):
+    # The field types are still needed if clients keep writing the old name, or if UNDROP can restore points under it.
+    is_restorable = any(lookups.restorable_policies(context.node.metadata.state, database))
+    if not is_restorable and not await _has_points(statement.name, concerned, context):
         await context.node.metadata.propose(DropMeasurementSchema(database, statement.name))
 
 
@@ -61,6 +66,21 @@ async def _has_points(name: str, policies: list[RetentionPolicy], context: State
     return False
 
 
+def _columns(types: Mapping[str, FieldType]) -> list[ast.Expr]:
+    """Return the select lists that together read every value of a measurement.
+
+    Concurrent writes can give a field two types in one shard group, of which ``*`` returns only one. The casts read
+    the other type, so that the rename fails with a type conflict instead of losing values.
+    """
+    changed = {field_of(key) for key in types if field_of(key) != key}
+    casts = [
+        ast.VarRef(field_of(key), kind.value)
+        for key, kind in types.items()
+        if field_of(key) in changed and kind in (FieldType.STRING, FieldType.BOOLEAN)
+    ]
+    return [ast.Wildcard(), *casts]
+
+
 async def _copy(
     statement: ast.AlterMeasurement, policies: list[RetentionPolicy], version: int, context: StatementContext
 ) -> None:
@@ -69,13 +89,14 @@ async def _copy(
     copier = SelectInto(context.node, context.services.reader, context.services.writer, as_of=version)
     try:
         for policy in policies:
-            select = ast.Select(
-                (ast.Field(ast.Wildcard()),),
-                (ast.Measurement(statement.name, database=database, retention_policy=policy.name),),
-                target=ast.Measurement(statement.new_name, database=database, retention_policy=policy.name),
-                dimensions=(ast.Wildcard(),),
-            )
-            await copier.run(select, database=database, now_ns=context.now_ns, cancelled=context.cancelled)
+            for column in _columns(policy.schema.get(statement.name) or {}):
+                select = ast.Select(
+                    (ast.Field(column),),
+                    (ast.Measurement(statement.name, database=database, retention_policy=policy.name),),
+                    target=ast.Measurement(statement.new_name, database=database, retention_policy=policy.name),
+                    dimensions=(ast.Wildcard(),),
+                )
+                await copier.run(select, database=database, now_ns=context.now_ns, cancelled=context.cancelled)
     except BaseException:
         for policy in policies:
             # Only the copies have this version: points that a client wrote under the new name stay.

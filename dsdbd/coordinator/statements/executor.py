@@ -10,7 +10,6 @@ from dsdbd.coordinator.statements.alter_measurement import alter_measurement
 from dsdbd.coordinator.statements.context import StatementContext, rows_of
 from dsdbd.coordinator.statements.continuous_queries import with_full_names
 from dsdbd.coordinator.statements.ddl import CHANGES, change
-from dsdbd.coordinator.statements.delete import delete
 from dsdbd.coordinator.statements.select_into import SelectInto, default_policy, qualified_select, written_rows
 from dsdbd.coordinator.statements.show_queries import kill_query, show_queries
 from dsdbd.coordinator.statements.show_repairs import show_repairs
@@ -46,11 +45,8 @@ async def execute(statement: ast.Statement, context: StatementContext) -> Series
         return iter(())
     if isinstance(statement, UNDROPS):
         return iter(await undrop(statement, context))
-    if isinstance(statement, ast.Delete):
-        await delete(statement, context)
-        return iter(())
-    if isinstance(statement, ast.DropSeries):
-        await context.services.deleter.delete(context.database, statement, context.now_ns)
+    if isinstance(statement, ast.Delete | ast.DropSeries):
+        await context.services.deleter.delete(context.database, statement, context.now_ns, cancelled=context.cancelled)
         return iter(())
     if isinstance(statement, ast.DropMeasurement):
         await context.services.deleter.drop_measurement(context.database, statement.name)

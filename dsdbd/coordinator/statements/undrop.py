@@ -8,14 +8,17 @@ from typing import TYPE_CHECKING
 import structlog
 
 from dsdbd.coordinator.metadata_propagation import propagate_metadata
+from dsdbd.coordinator.reads.read_options import ReadOptions
 from dsdbd.coordinator.statements.context import rows_of, table_rows
 from dsdbd.coordinator.statements.select_into import SelectInto
+from dsdbd.coordinator.writes.field_types import split_fields
 from dsdbd.errors import DSDBError, NotFound, RequestError
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.meta import commands, show_tables
 from dsdbd.meta.results import Undropped
 from dsdbd.meta.state import DroppedKind, lookups
+from dsdbd.model.field_type import FieldType, key_for
 from dsdbd.replication.transfer import file_client
 
 if TYPE_CHECKING:
@@ -81,6 +84,8 @@ async def undrop(statement: ast.Statement, context: StatementContext) -> list[Se
     notes = []
     if back.lost:
         notes.append(f"shards {', '.join(map(str, back.lost))} are empty: their only copies were on nodes that left")
+    if entry.kind in (DroppedKind.SHARD, DroppedKind.GROUPS):
+        notes += await _register_fields(entry, back, context)
     if back.beside:
         notes.append(await _copy_back(entry, back, context))
     return [table_rows("", ("note",), [(text,) for text in notes])] if notes else []
@@ -89,6 +94,30 @@ async def undrop(statement: ast.Statement, context: StatementContext) -> list[Se
 def _restored_name(entry: DroppedObject) -> str:
     """The name that an object takes again: of a database, or else of a policy."""
     return entry.content.name if entry.kind is DroppedKind.DATABASE else next(iter(entry.content.policies))
+
+
+async def _register_fields(entry: DroppedObject, back: Undropped, context: StatementContext) -> list[str]:
+    """Add the fields of restored shards to the metadata, where deletes look for them; returns notes for the client.
+
+    The metadata lacks these fields if the retention policy was dropped after the shards were.
+    """
+    metadata, name = context.node.metadata, back.policies[0]
+    restored = {place.shard.id for place in lookups.shards_of(entry.content)}
+    owner, policy = lookups.database(metadata.state, back.database), lookups.policy(metadata.state, back.database, name)
+    stored: dict[str, dict[str, FieldType]] = {}
+    options = ReadOptions(allows_partial=True)
+    with context.cancelled.reading(options):
+        for group in policy.shard_groups:
+            places = tuple(lookups.ShardPlace(owner, policy, group, one) for one in group.shards if one.id in restored)
+            schemas = await context.services.reader.shard_schemas(places, None, context.cancelled)
+            for measurement, schema in schemas.items():
+                types = stored.setdefault(measurement, dict(policy.schema.get(measurement) or {}))
+                for field, kind in schema.fields.items():
+                    types.setdefault(key_for(field, kind, types.get(field, kind)), kind)
+    for fields in split_fields(lookups.unknown_fields(policy, stored)):
+        await metadata.propose(commands.CreateFields(back.database, name, fields))
+    shards = ", ".join(map(str, sorted(options.missing)))
+    return [f"shards {shards} are restored, but none of their owners is reachable"] if shards else []
 
 
 async def _copy_back(entry: DroppedObject, back: Undropped, context: StatementContext) -> str:

@@ -25,6 +25,6 @@ If the coordinator crashes after its answer and before the hints are written, th
 notice that it is gone and compare what it wrote last. A node that stopped being an owner meanwhile confirms no write;
 the coordinator looks up the new owner and stores the batch there.
 
-Deletions (``deletes.Deleter``) go to the owners in the same way, in rounds (``DeletionRound``), until every node that
-owns a shard when all have answered has them.
+A delete (``deletes.Deleter``) first finds its measurements and points (``delete_targets``). Its tombstones go to the
+owners like a write, in rounds (``DeletionRound``), until every current owner of each shard has them.
 """

@@ -22,8 +22,11 @@ from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.cluster.rpc.message_codec import decode_request, encode
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.coordinator.clock_agreement import clock_problem
+from dsdbd.coordinator.reads.cancellation import Cancellation
+from dsdbd.coordinator.writes.delete_targets import DeleteTargets
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, NoLeader, NotOwner, OutcomeUnknown, RequestError, Unavailable
+from dsdbd.influxql import ast
 from dsdbd.influxql.where import split_by_time
 from dsdbd.limits import MAX_TOMBSTONE_BYTES
 from dsdbd.meta.commands import DropMeasurementSchema
@@ -33,20 +36,18 @@ from dsdbd.storage import RecordKind, ShardKey
 from dsdbd.storage.blocks.tombstone import Tombstone, decode_tombstones, encode_tombstones
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+    from collections.abc import Collection, Mapping, Sequence
 
     from dsdbd.cluster.clocks.version_clock import VersionClock
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.cluster.membership.failure_detector import FailureDetector
-    from dsdbd.influxql import ast
+    from dsdbd.coordinator.reads.select_executor import SelectExecutor
+    from dsdbd.coordinator.writes.field_types import FieldTypes
     from dsdbd.meta.state.meta_state import Database, RetentionPolicy
     from dsdbd.query import Deletion
     from dsdbd.replication.handoff.service import HintedHandoff
     from dsdbd.replication.repair.service import AntiEntropy
-
-    FindPoints = Callable[[str, str], Awaitable[Sequence[Deletion]]]
-    """Finds the points of a retention policy's measurement that a DELETE is about."""
 
 log = structlog.get_logger("write")
 _BARRIER_TIMEOUT_S = 5.0
@@ -72,6 +73,8 @@ class Deleter:
         detector: FailureDetector,
         handoff: HintedHandoff,
         repair: AntiEntropy,
+        reader: SelectExecutor,
+        field_types: FieldTypes,
     ) -> None:
         self._node = node
         self._storage = storage
@@ -79,6 +82,8 @@ class Deleter:
         self._detector = detector
         self._handoff = handoff
         self._repair = repair
+        self._reader = reader
+        self._field_types = field_types
 
     async def delete(
         self,
@@ -87,12 +92,12 @@ class Deleter:
         now_ns: int,
         *,
         policy: str | None = None,
-        find_points: FindPoints | None = None,
+        cancelled: Cancellation | None = None,
     ) -> None:
         """Run DELETE or DROP SERIES: on return no owner shows the points, or will when it is back.
 
         ``policy``: the one whose points are meant, empty for the default one; None for every policy, as in InfluxQL.
-        ``find_points``: for conditions on values; without it they are refused.
+        ``cancelled``: stops the lookup of points for a condition on values.
 
         Raises RequestError and NotFound (nothing is deleted), Unavailable (nothing is deleted), OutcomeUnknown (some
         owners have deleted; the statement may be repeated).
@@ -104,22 +109,14 @@ class Deleter:
         state = self._node.metadata.state
         owner = lookups.database(state, database)
         only = None if policy is None else lookups.policy(state, database, policy).name
-        policies = tuple(one for one in lookups.policies_with_dropped(state, owner) if only in (None, one.name))
+        policies = [one for one in lookups.policies_with_dropped(state, owner) if only in (None, one.name)]
         await self._observe_versions()
+        # The version is chosen before the points are looked up, so a point that is written from now on is kept.
         version = await self._clock.next_reserved()
+        targets = DeleteTargets(self._reader, owner, cancelled or Cancellation())
         work: dict[int, list[Tombstone]] = {}
-        for one in policies:
-            fields = {name: types.keys() for name, types in one.schema.items()}
-            for name in query.select_measurements(statement.sources, fields):
-                found: Sequence[Deletion]
-                try:
-                    found = query.plan_deletions(statement, {name: fields[name]}, now_ns)
-                except query.FieldCondition:
-                    if find_points is None:
-                        raise
-                    # After the version was chosen: a point that is written from now on is newer, and stays.
-                    found = await find_points(one.name, name) if one is owner.policies.get(one.name) else []
-                add_tombstones(work, one, found, version)
+        for one, found in await targets.find(policies, statement, now_ns):
+            add_tombstones(work, one, found, version)
         await self._delete_at_owners(work, version)
 
     async def choose_version(self) -> int:
@@ -137,8 +134,10 @@ class Deleter:
     async def drop_measurement(self, database: str, name: str) -> None:
         """Run DROP MEASUREMENT: points and field types are gone on return. Raises as ``delete``."""
         await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
-        owner = lookups.database(self._node.metadata.state, database)
-        if all(policy.schema.get(name) is None for policy in owner.policies.values()):
+        state = self._node.metadata.state
+        owner = lookups.database(state, database)
+        targets = DeleteTargets(self._reader, owner, Cancellation())
+        if not await targets.policies_with(name, lookups.policies_with_dropped(state, owner)):
             return
         await self._observe_versions()
         await self._delete_measurement(owner, name, await self._clock.next_reserved())
@@ -183,6 +182,7 @@ class Deleter:
         """Delete for another coordinator; durable on return. Raises RequestError, Unavailable."""
         request = decode_request(body, DeleteRequest)
         self._clock.observe(request.version)
+        self._field_types.forget()
         if not request.shards:
             return
         await reach_index(self._node, request.metadata_index, self._node.config.cluster.shard_writer_timeout_s / 2)
@@ -259,6 +259,7 @@ class Deleter:
         A crash before the hints are written leaves owners that differ, and a client without an answer: repair brings
         the deletion to all owners of the shards where one has it.
         """
+        self._field_types.forget()
         found = self._plan_round(work, version)
         found.targets = list(found.requests)
         stale: NoLeader | None = None

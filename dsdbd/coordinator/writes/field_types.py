@@ -16,6 +16,7 @@ import numpy as np
 from msgspec import structs
 
 from dsdbd import limits
+from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.writes.offload import run_or_offload
 from dsdbd.coordinator.writes.shard_mapper import group_positions, have_first_types
 from dsdbd.errors import NotFound, Unavailable
@@ -35,8 +36,12 @@ if TYPE_CHECKING:
 _FIELD_BYTES = 32
 """What a field costs in a metadata command beside its name."""
 _HELD_S = 60.0
-"""How long the types in a shard group are remembered. After a deletion a field may get another one there."""
+"""How long the types in a shard group are cached, in case this node is not told of a delete."""
 _MOST_HELD = 10_000
+_TypesKey = tuple[tuple[int, ...], str]
+"""The IDs of the shards of a shard group, and a measurement."""
+_ReadTypes = dict[_TypesKey, dict[str, FieldType]]
+"""The types that one write has read from the shards, together with the types that it adds."""
 
 
 class DroppedPoints(msgspec.Struct, frozen=True):
@@ -52,7 +57,12 @@ class FieldTypes:
     def __init__(self, node: LocalNode, reader: SelectExecutor) -> None:
         self._node = node
         self._reader = reader
-        self._held: dict[tuple[int, str], tuple[float, dict[str, FieldType]]] = {}
+        self._held: dict[_TypesKey, tuple[float, dict[str, FieldType]]] = {}
+        """Types that were read earlier, with their expiry. They can accept a value but never reject one."""
+
+    def forget(self) -> None:
+        """Clear the cached types, because a delete may have removed the last value of a field."""
+        self._held = {}
 
     async def settle(
         self, database: str, policy: RetentionPolicy, points: Sequence[Points], *, is_copy: bool
@@ -73,6 +83,7 @@ class FieldTypes:
         settled: list[Points] = []
         masks: list[Bools] = []
         first = ""
+        read: _ReadTypes = {}
         for part in points:
             known = policy.schema.get(part.measurement) or {}
             mask: Bools = np.ones(len(part), dtype=np.bool_)
@@ -81,7 +92,7 @@ class FieldTypes:
             fields = _contested(part, known, changed[part.measurement])
             if fields:
                 part = _with_keys(part, known)
-                reason = await self._find_conflicts(database, policy, part, fields, mask)
+                reason = await self._find_conflicts(database, policy, part, fields, mask, read)
                 first = first or reason
             settled.append(part)
             masks.append(mask)
@@ -102,13 +113,13 @@ class FieldTypes:
         at = np.flatnonzero(np.isin(samples.field_of, _contested_fields(samples, policy)))
         in_groups = samples.field_of[at] * np.int64(len(groups)) + group_positions(samples.time_ns[at], groups)
         numbers = np.unique(in_groups).tolist()
-        measurements: dict[int, dict[str, None]] = {}
+        sent: dict[int, list[SampledField]] = {}
         for number in numbers:
             place, position = divmod(number, len(groups))
-            measurements.setdefault(position, {})[samples.fields[place].measurement] = None
+            sent.setdefault(position, []).append(samples.fields[place])
         types = {
-            position: await self._types_in(database, policy, groups[position], list(names))
-            for position, names in measurements.items()
+            position: await self._types_in(database, policy, groups[position], fields, {})
+            for position, fields in sent.items()
         }
         refused, first = [], ""
         for number in numbers:
@@ -139,7 +150,7 @@ class FieldTypes:
         return lookups.policy(self._node.metadata.state, database, policy.name)
 
     async def _find_conflicts(
-        self, database: str, policy: RetentionPolicy, part: Points, fields: set[str], mask: Bools
+        self, database: str, policy: RetentionPolicy, part: Points, fields: set[str], mask: Bools, read: _ReadTypes
     ) -> str:
         """Clear the mask of rows with a value of another type than its shard group holds; returns why, or nothing."""
         columns = [(field_of(key), column) for key, column in part.fields.items() if field_of(key) in fields]
@@ -148,42 +159,54 @@ class FieldTypes:
         positions = group_positions(part.time_ns, groups)
         for position in np.unique(positions).tolist():
             rows: Bools = positions == position
-            types = await self._types_in(database, policy, groups[position], [part.measurement])
-            held = types[part.measurement]
+            sent: dict[SampledField, Bools] = {}
             for field, column in columns:
                 with_value = rows if column.valid is None else rows & column.valid
-                if with_value.any() and held.setdefault(field, column.type) is not column.type:
+                if with_value.any():
+                    sent[SampledField(part.measurement, field, column.type)] = with_value
+            types = await self._types_in(database, policy, groups[position], list(sent), read)
+            for (measurement, field, kind), with_value in sent.items():
+                held = types[measurement].setdefault(field, kind)
+                if held is not kind:
                     mask &= ~with_value
-                    reason = reason or type_conflict(part.measurement, field, column.type, held[field])
+                    reason = reason or type_conflict(measurement, field, kind, held)
         return reason
 
     async def _types_in(
-        self,
-        database: str,
-        policy: RetentionPolicy,
-        group: ShardGroup,
-        measurements: Sequence[str],
+        self, database: str, policy: RetentionPolicy, group: ShardGroup, sent: Sequence[SampledField], read: _ReadTypes
     ) -> dict[str, dict[str, FieldType]]:
-        """By measurement the type of each field in a shard group; fields without a value there may be added."""
-        if self._node.metadata.state.feature_level < 1:
+        """Return the type of each field in a shard group, by measurement; the caller adds the fields that are new.
+
+        The shards are read unless the cached types agree with all values that were ``sent``, or this write has already
+        ``read`` them.
+        """
+        state, names = self._node.metadata.state, {field.measurement for field in sent}
+        if state.feature_level < 1:
             # Nodes of the first release read one type of a field only.
-            return {name: dict(policy.schema.get(name) or {}) for name in measurements}
-        now_s = monotonic()
-        held = {name: self._held.get((group.id, name), (0.0, {})) for name in measurements}
-        unknown = [name for name, (until_s, _) in held.items() if until_s <= now_s]
-        types = {name: of_fields for name, (_, of_fields) in held.items()}
+            return {name: dict(policy.schema.get(name) or {}) for name in names}
+        now_s, cache, shards = monotonic(), self._held, tuple(shard.id for shard in group.shards)
+        types: dict[str, dict[str, FieldType]] = {}
+        for name in names:
+            until_s, cached = cache.get((shards, name), (0.0, {}))
+            types[name] = read.get((shards, name), cached if until_s > now_s else {})
+        doubtful = {name for name, key, kind in sent if types[name].get(field_of(key)) is not kind}
+        unknown = [name for name in doubtful if (shards, name) not in read]
         if not unknown:
             return types
         try:
-            # One question for all, because each asks every shard of the group.
-            found = await self._reader.field_types(database, policy.name, group, unknown)
+            # One request covers all measurements, because each request goes to every shard of the group.
+            owner = lookups.database(state, database)
+            places = tuple(lookups.ShardPlace(owner, policy, group, shard) for shard in group.shards)
+            found = await self._reader.shard_schemas(places, unknown, Cancellation())
         except (Unavailable, NotFound):
             # Values of two types are no harm: both are stored and answered.
             return types | {name: {} for name in unknown}
-        if len(self._held) + len(found) > _MOST_HELD:
-            self._held.clear()
-        self._held.update({(group.id, name): (now_s + _HELD_S, of_fields) for name, of_fields in found.items()})
-        return types | found
+        if len(cache) + len(unknown) > _MOST_HELD:
+            cache.clear()
+        for name in unknown:
+            types[name] = read[shards, name] = dict(found[name].fields) if name in found else {}
+            cache[shards, name] = now_s + _HELD_S, types[name]
+        return types
 
 
 def _new_fields(

@@ -100,6 +100,12 @@ def groups_overlapping(chosen: RetentionPolicy, min_ns: int, max_ns: int) -> tup
     return groups[bisect_right(groups, min_ns, key=_end) : bisect_right(groups, max_ns, key=_start)]
 
 
+def shards_overlapping(owner: Database, chosen: RetentionPolicy, min_ns: int, max_ns: int) -> tuple[ShardPlace, ...]:
+    """Return the shards of ``groups_overlapping``."""
+    groups = groups_overlapping(chosen, min_ns, max_ns)
+    return tuple(ShardPlace(owner, chosen, group, shard) for group in groups for shard in group.shards)
+
+
 def missing_groups(chosen: RetentionPolicy, times_ns: Iterable[int]) -> tuple[int, ...]:
     """Times for CreateShardGroups: one for each interval of the policy in which a given time has no live group.
 
@@ -139,18 +145,24 @@ def stored_shards(state: MetaState) -> Iterator[ShardPlace]:
     yield from dropped_shards(state)
 
 
-def policies_with_dropped(state: MetaState, owner: Database) -> Iterator[RetentionPolicy]:
-    """The policies of a database, then the same policies with only those of their shards that UNDROP can restore.
+def restorable_policies(state: MetaState, database_name: str) -> Iterator[RetentionPolicy]:
+    """Yield the dropped shards that UNDROP can restore into a database, as one retention policy for each drop.
 
-    A deletion covers both: a restored shard is read by the field types that the policy has then.
+    Shards that have lost all of their owners are omitted. Only a retention policy that was dropped whole has a schema.
     """
-    yield from owner.policies.values()
     for entry in state.dropped:
-        if entry.kind in (DroppedKind.SHARD, DroppedKind.GROUPS) and entry.content.name == owner.name:
+        if entry.kind is not DroppedKind.DATABASE and entry.content.name == database_name:
             for part in entry.content.policies.values():
-                live = owner.policies.get(part.name)
-                if live is not None and stored_names(owner.name, live) == stored_names(owner.name, part):
-                    yield replace(live, shard_groups=part.shard_groups)
+                groups = (
+                    replace(group, shards=tuple(shard for shard in group.shards if shard.owners))
+                    for group in part.shard_groups
+                )
+                yield replace(part, shard_groups=tuple(groups))
+
+
+def policies_with_dropped(state: MetaState, owner: Database) -> list[RetentionPolicy]:
+    """Return everything that a delete covers: the retention policies of a database, then its restorable shards."""
+    return [*owner.policies.values(), *restorable_policies(state, owner.name)]
 
 
 def dropped_name(entry: DroppedObject) -> str:

@@ -1,31 +1,35 @@
-"""Plans DELETE, DROP SERIES and DROP MEASUREMENT: tag predicates and time ranges per measurement."""
+"""Plans DELETE and DROP SERIES: the series, time ranges and values to delete in each measurement.
+
+A condition selects the same points as in SELECT, with one exception. SELECT treats every name that is not a field as a
+tag, so ``status != 'ok'`` matches all points of a measurement that has no ``status`` at all. In a delete, a name that
+is or was a field anywhere in the statement's scope matches only points that have a field or tag of that name.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
 import re2
 
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
+from dsdbd.influxql.constant_folding import join_conditions
+from dsdbd.influxql.format.expressions import to_text
 from dsdbd.influxql.where import split_by_time
-from dsdbd.model.predicate import EVERY_SERIES, AllOf, AnyOf, TagEquals, TagMatches, TagPredicate
-from dsdbd.query.plan.conditions import NO_SERIES
+from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
+from dsdbd.query.plan.conditions import NO_SERIES, RowCondition, check_condition, split_row_condition
 from dsdbd.query.plan.sources import select_measurements
+from dsdbd.query.schema import MeasurementSchema
 
 MIN_NS, MAX_NS = -(1 << 63), (1 << 63) - 1
 _EQUALITY_OPERATORS = ("=", "!=")
-_REGEX_OPERATORS = ("=~", "!~")
+_REGEX_OPERATORS = ("=~", "!~", *_EQUALITY_OPERATORS)
+_MEASUREMENT_NAME = "_name"
 _RESERVED_NAMES = ("_tagkey", "_fieldkey")
 """Names, in lower case, with a meaning in InfluxDB's index; they are not tags."""
-
-
-class FieldCondition(RequestError):
-    """A deletion depends on values: its condition is about more than tags and times."""
-
-    def __init__(self) -> None:
-        super().__init__("fields not supported in WHERE clause during deletion")
+_TAG_OPERANDS = (ast.StringLiteral, ast.RegexLiteral, ast.VarRef)
+"""What a tag can be compared with in SELECT."""
 
 
 class Deletion(NamedTuple):
@@ -37,81 +41,184 @@ class Deletion(NamedTuple):
     max_ns: int
 
 
-def plan_deletions(
-    statement: ast.Delete | ast.DropSeries, fields: Mapping[str, Collection[str]], now_ns: int
-) -> list[Deletion]:
-    """Plan a deletion for the existing measurements, which are given with their field names.
+class ValueDeletion(NamedTuple):
+    """A deletion of the points that pass a row filter, which have to be looked up first; times are inclusive."""
 
-    A missing measurement is not an error. Raises RequestError, with the text of InfluxDB 1.x where it has one, for a
-    WHERE that needs more than tags and times, so that a misunderstood condition deletes nothing.
+    measurement: str
+    condition: RowCondition
+    min_ns: int
+    max_ns: int
+
+
+def depends_on_fields(statement: ast.Delete | ast.DropSeries, field_names: Collection[str], now_ns: int) -> bool:
+    """Return whether ``plan_deletions`` needs the fields and tag keys that the measurements currently have."""
+    return not all(
+        _compares_tags(comparison, field_names)
+        for condition, _ in split_by_time(statement.condition, now_ns)
+        for comparison in _comparisons(condition)
+    )
+
+
+def plan_deletions(
+    statement: ast.Delete | ast.DropSeries,
+    schemas: Mapping[str, MeasurementSchema],
+    field_names: Collection[str],
+    now_ns: int,
+) -> list[Deletion | ValueDeletion]:
+    """Plan a delete in one retention policy. A missing measurement is not an error.
+
+    Args:
+        statement: the statement to plan.
+        schemas: the measurements of the retention policy. The schemas may be empty unless ``depends_on_fields``.
+        field_names: every name that is or was a field in any measurement or retention policy of the statement.
+        now_ns: the value of ``now()``.
+
+    Raises:
+        RequestError: the condition is ambiguous or unsupported. The text is that of InfluxDB 1.x where it has one.
+
     """
-    deletions = []
-    names = select_measurements(statement.sources, fields)
+    deletions: list[Deletion | ValueDeletion] = []
+    drops_series = isinstance(statement, ast.DropSeries)
+    names = select_measurements(statement.sources, schemas)
     for condition, times in split_by_time(statement.condition, now_ns):
-        if isinstance(statement, ast.DropSeries) and not times.is_unbounded:
+        if drops_series and not times.is_unbounded:
             raise RequestError("DROP SERIES doesn't support time in WHERE clause")
+        check_condition(condition)
         low = MIN_NS if times.min_ns is None else times.min_ns
         high = MAX_NS if times.max_ns is None else times.max_ns
         for name in names:
-            predicate = EVERY_SERIES if condition is None else _predicate(condition, name, fields[name])
-            if predicate != NO_SERIES and low <= high:
-                deletions.append(Deletion(name, None if predicate == EVERY_SERIES else predicate, low, high))
+            schema = schemas[name]
+            if drops_series and not all(_compares_tags(one, schema.fields) for one in _comparisons(condition)):
+                raise RequestError("fields not supported in WHERE clause during deletion")
+            rows = _row_condition(condition, _Scope(name, schema, field_names))
+            if rows.predicate == NO_SERIES or low > high:
+                continue
+            if rows.filter is None:
+                deletions.append(Deletion(name, None if rows.predicate == EVERY_SERIES else rows.predicate, low, high))
+            else:
+                deletions.append(ValueDeletion(name, rows, low, high))
     return deletions
 
 
-def _predicate(expr: ast.Expr, measurement: str, fields: Collection[str]) -> TagPredicate:
+class _Scope(NamedTuple):
+    """What the names of a condition can refer to in one measurement."""
+
+    measurement: str
+    schema: MeasurementSchema
+    field_names: Collection[str]
+
+
+def _row_condition(condition: ast.Expr | None, scope: _Scope) -> RowCondition:
+    if condition is None:
+        return RowCondition()
+    rows = split_row_condition(_resolve(condition, scope), scope.schema)
+    if rows.filter is not None and any(_is_measurement_name(ref, scope) for ref in _references(condition)):
+        raise RequestError(
+            "nothing was deleted: _name cannot be combined with a condition on fields; name the measurement in FROM"
+        )
+    return rows
+
+
+def _resolve(expr: ast.Expr, scope: _Scope) -> ast.Expr:
+    """Rewrite a condition so that SELECT's reading of it matches exactly the points to delete."""
     match expr:
         case ast.ParenExpr(inner):
-            return _predicate(inner, measurement, fields)
-        case ast.BooleanLiteral(value):
-            return EVERY_SERIES if value else NO_SERIES
-        case ast.BinaryExpr("AND", lhs, rhs):
-            return _and(_predicate(lhs, measurement, fields), _predicate(rhs, measurement, fields))
-        case ast.BinaryExpr("OR", lhs, rhs):
-            return _or(_predicate(lhs, measurement, fields), _predicate(rhs, measurement, fields))
-        case ast.BinaryExpr(op, ast.VarRef(name, kind), value) | ast.BinaryExpr(op, value, ast.VarRef(name, kind)):
-            if kind in (None, "tag") and (kind == "tag" or name not in fields):
-                return _comparison(op, name, value, measurement)
-    raise FieldCondition
+            return _resolve(inner, scope)
+        case ast.BinaryExpr("AND" | "OR" as op, lhs, rhs):
+            return join_conditions(op, _resolve(lhs, scope), _resolve(rhs, scope))
+        case ast.BinaryExpr():
+            return _resolve_comparison(expr, scope)
+    return expr
 
 
-def _comparison(op: str, name: str, value: ast.Expr, measurement: str) -> TagPredicate:
-    negated = op in ("!=", "!~")
+def _resolve_comparison(comparison: ast.BinaryExpr, scope: _Scope) -> ast.Expr:
+    schema = scope.schema
+    maybe_fields = [ref for ref in _references(comparison) if not _is_tag(ref, scope.field_names)]
+    missing = [ref for ref in maybe_fields if ref.name not in schema.fields]
+    if any(ref.type is not None or ref.name not in schema.tags for ref in missing):
+        return ast.BooleanLiteral(False)
+    if isinstance(comparison.lhs, _TAG_OPERANDS) and isinstance(comparison.rhs, _TAG_OPERANDS):
+        for ref in maybe_fields:
+            if ref.type is None and ref.name in schema.fields and ref.name in schema.tags:
+                raise _ambiguous(ref.name, scope.measurement)
+    resolved = _tag_comparison(comparison, scope) if _compares_tags(comparison, schema.fields) else comparison
+    for ref in missing:
+        has_tag = ast.BinaryExpr("!=", ast.VarRef(ref.name, "tag"), ast.StringLiteral(""))
+        resolved = join_conditions("AND", resolved, has_tag)
+    return resolved
+
+
+def _tag_comparison(comparison: ast.BinaryExpr, scope: _Scope) -> ast.Expr:
+    """Validate a comparison of a tag, and evaluate it if it is about the name of the measurement."""
+    op, ref, value = comparison.op, comparison.lhs, comparison.rhs
+    if not isinstance(ref, ast.VarRef):
+        ref, value = value, ref
+    assert isinstance(ref, ast.VarRef)
     match value:
         case ast.StringLiteral(text) if op in _EQUALITY_OPERATORS:
-            if name == "_name":
-                return EVERY_SERIES if (text == measurement) != negated else NO_SERIES
-            _refuse_reserved(name)
-            return TagEquals(name, text, negated)
-        case ast.RegexLiteral(pattern) if op in (*_REGEX_OPERATORS, *_EQUALITY_OPERATORS):
-            if name == "_name":
-                return EVERY_SERIES if (re2.search(pattern, measurement) is not None) != negated else NO_SERIES
-            _refuse_reserved(name)
-            return TagMatches(name, pattern, negated)
-        case ast.StringLiteral() | ast.RegexLiteral() | ast.VarRef():
+            names_measurement = text == scope.measurement
+        case ast.RegexLiteral(pattern) if op in _REGEX_OPERATORS:
+            names_measurement = re2.search(pattern, scope.measurement) is not None
+        case _:
             raise RequestError(
-                "invalid tag comparison operator: a deletion compares a tag with a text by = or !=, "
-                "with a regular expression by =~ or !~"
+                "invalid tag comparison operator: a delete can compare a tag with a string by = or !=, "
+                "and with a regular expression by =~ or !~"
             )
-    raise FieldCondition
+    if ref.name.lower() in _RESERVED_NAMES:
+        raise RequestError(f"{ref.name} is not supported in WHERE clause during deletion")
+    if _is_measurement_name(ref, scope):
+        return ast.BooleanLiteral(names_measurement != (op in ("!=", "!~")))
+    return comparison
 
 
-def _refuse_reserved(name: str) -> None:
-    if name.lower() in _RESERVED_NAMES:
-        raise RequestError(f"{name} is not supported in WHERE clause during deletion")
+def _ambiguous(name: str, measurement: str) -> RequestError:
+    tag, field = (to_text(ast.VarRef(name, kind)) for kind in ("tag", "field"))
+    return RequestError(
+        f'nothing was deleted: "{name}" is both a tag and a field of measurement "{measurement}"; '
+        f"write {tag} or {field} to choose one"
+    )
 
 
-def _and(left: TagPredicate, right: TagPredicate) -> TagPredicate:
-    if NO_SERIES in (left, right):
-        return NO_SERIES
-    if EVERY_SERIES in (left, right):
-        return right if left == EVERY_SERIES else left
-    return AllOf((left, right))
+def _is_tag(ref: ast.VarRef, field_names: Collection[str]) -> bool:
+    return ref.type == "tag" or (ref.type is None and ref.name not in field_names)
 
 
-def _or(left: TagPredicate, right: TagPredicate) -> TagPredicate:
-    if EVERY_SERIES in (left, right):
-        return EVERY_SERIES
-    if NO_SERIES in (left, right):
-        return right if left == NO_SERIES else left
-    return AnyOf((left, right))
+def _is_measurement_name(ref: ast.VarRef, scope: _Scope) -> bool:
+    return ref.name == _MEASUREMENT_NAME and _is_tag(ref, scope.field_names)
+
+
+def _compares_tags(comparison: ast.BinaryExpr, field_names: Collection[str]) -> bool:
+    """Return whether a comparison is between a tag and a string, a regular expression or another tag."""
+    operands = comparison.lhs, comparison.rhs
+    refs = [operand for operand in operands if isinstance(operand, ast.VarRef)]
+    return (
+        bool(refs)
+        and all(isinstance(operand, _TAG_OPERANDS) for operand in operands)
+        and all(_is_tag(ref, field_names) for ref in refs)
+    )
+
+
+def _comparisons(expr: ast.Expr | None) -> Iterator[ast.BinaryExpr]:
+    """Yield the operands of AND and OR."""
+    match expr:
+        case ast.ParenExpr(inner):
+            yield from _comparisons(inner)
+        case ast.BinaryExpr("AND" | "OR", lhs, rhs):
+            yield from _comparisons(lhs)
+            yield from _comparisons(rhs)
+        case ast.BinaryExpr():
+            yield expr
+
+
+def _references(expr: ast.Expr) -> Iterator[ast.VarRef]:
+    match expr:
+        case ast.VarRef():
+            yield expr
+        case ast.ParenExpr(inner):
+            yield from _references(inner)
+        case ast.BinaryExpr(_, lhs, rhs):
+            yield from _references(lhs)
+            yield from _references(rhs)
+        case ast.Call(_, args):
+            for arg in args:
+                yield from _references(arg)

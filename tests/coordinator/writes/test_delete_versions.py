@@ -45,7 +45,7 @@ class Ahead:
 
 
 async def delete(services: Services) -> None:
-    (statement,) = parse("DELETE FROM m WHERE s = 'a'")
+    (statement,) = parse("DELETE FROM /m/ WHERE s = 'a'")
     assert isinstance(statement, ast.Delete)
     await services.deleter.delete("d", statement, 1)
 

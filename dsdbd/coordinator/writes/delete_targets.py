@@ -1,0 +1,141 @@
+"""Finds what a delete applies to: the measurements, and for a condition on values the individual points."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from dsdbd import query
+from dsdbd.coordinator.reads.read_options import ReadLevel, ReadOptions
+from dsdbd.coordinator.writes.matching_points import MatchingPoints
+from dsdbd.influxql import ast
+from dsdbd.influxql.where import split_condition
+from dsdbd.meta.state import lookups
+from dsdbd.model.field_type import field_of
+from dsdbd.query.logical_plan import MeasurementPlan, Ref, SelectPlan, SourcePlan, predicate_to_wire
+from dsdbd.query.plan.conditions import RowCondition
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from dsdbd.coordinator.reads.cancellation import Cancellation
+    from dsdbd.coordinator.reads.select_executor import SelectExecutor
+    from dsdbd.meta.state import Database, RetentionPolicy
+    from dsdbd.query import Deletion, MeasurementSchema, ValueDeletion
+
+_MAX_SINGLE_POINTS = 10_000
+"""Up to this many points get a tombstone each. Beyond that, consecutive points share one."""
+_NO_SCHEMA = query.MeasurementSchema({}, frozenset())
+
+
+class DeleteTargets(NamedTuple):
+    """Reads the shards of one database for one delete.
+
+    A ``RetentionPolicy`` here is one of ``lookups.policies_with_dropped``: the live shards of a retention policy, or
+    dropped shards that UNDROP can restore.
+    """
+
+    reader: SelectExecutor
+    database: Database
+    cancelled: Cancellation
+
+    async def find(
+        self, policies: Sequence[RetentionPolicy], statement: ast.Delete | ast.DropSeries, now_ns: int
+    ) -> list[tuple[RetentionPolicy, list[Deletion]]]:
+        """Return what to delete in each retention policy. Raises RequestError and as a SELECT does."""
+        _, span = split_condition(statement.condition, now_ns)
+        low = query.MIN_NS if span.min_ns is None else span.min_ns
+        high = query.MAX_NS if span.max_ns is None else span.max_ns
+        schemas, field_names = await self._measurements(policies, statement.sources, low, high)
+        # What a quorum has confirmed must be found, whichever owner is read.
+        with self.cancelled.reading(ReadOptions(ReadLevel.QUORUM)):
+            if query.depends_on_fields(statement, field_names, now_ns):
+                for policy, found in zip(policies, schemas, strict=True):
+                    found.update(await self._schemas(policy, list(found), low, high))
+                    field_names.update(name for schema in found.values() for name in schema.fields)
+            plans = [query.plan_deletions(statement, found, field_names, now_ns) for found in schemas]
+            targets = []
+            for policy, found, plan in zip(policies, schemas, plans, strict=True):
+                deletions = []
+                for one in plan:
+                    if isinstance(one, query.ValueDeletion):
+                        deletions += await self._look_up(policy, found[one.measurement], one)
+                    else:
+                        deletions.append(one)
+                targets.append((policy, deletions))
+        return targets
+
+    async def policies_with(self, measurement: str, policies: Sequence[RetentionPolicy]) -> list[RetentionPolicy]:
+        """Return the retention policies that may hold points of a measurement."""
+        found, _ = await self._measurements(policies, [ast.Measurement(measurement)], query.MIN_NS, query.MAX_NS)
+        return [policy for policy, names in zip(policies, found, strict=True) if names]
+
+    async def _measurements(
+        self, policies: Sequence[RetentionPolicy], sources: Sequence[ast.Source], min_ns: int, max_ns: int
+    ) -> tuple[list[dict[str, MeasurementSchema]], set[str]]:
+        """Return the selected measurements of each retention policy, and all names that are or were their fields.
+
+        Both come from the metadata, and the schemas are empty. Only a measurement that the sources name and that the
+        metadata does not list is looked for in the shards, which may have been restored after it was forgotten.
+        """
+        listed = [query.select_measurements(sources, dict(policy.schema.items())) for policy in policies]
+        everywhere = sorted({name for names in listed for name in names})
+        named = [one.name for one in sources if isinstance(one, ast.Measurement) and one.regex is None]
+        schemas: list[dict[str, MeasurementSchema]] = []
+        field_names: set[str] = set()
+        for policy, names in zip(policies, listed, strict=True):
+            field_names.update(field_of(key) for name in names for key in policy.schema.get(name) or ())
+            # The metadata does not record the measurements of dropped shards.
+            is_live = policy is self.database.policies.get(policy.name)
+            found = dict.fromkeys(names if is_live else everywhere, _NO_SCHEMA)
+            with self.cancelled.reading(ReadOptions(allows_partial=True)):
+                unlisted = await self._schemas(policy, [name for name in named if name not in found], min_ns, max_ns)
+            field_names.update(name for schema in unlisted.values() for name in schema.fields)
+            schemas.append(found | dict.fromkeys(unlisted, _NO_SCHEMA))
+        return schemas, field_names
+
+    async def _schemas(
+        self, policy: RetentionPolicy, names: Sequence[str], min_ns: int, max_ns: int
+    ) -> dict[str, MeasurementSchema]:
+        places = lookups.shards_overlapping(self.database, policy, min_ns, max_ns) if names else ()
+        return await self.reader.shard_schemas(places, names, self.cancelled, min_ns, max_ns)
+
+    async def _look_up(
+        self, policy: RetentionPolicy, schema: MeasurementSchema, wanted: ValueDeletion
+    ) -> list[Deletion]:
+        """Find the points that pass a row filter, whatever types their fields have."""
+        points = MatchingPoints(wanted.measurement, sorted(schema.tags))
+        await self._scan(policy, schema, wanted, points.add)
+        if points.count > _MAX_SINGLE_POINTS:
+            points.coalesce()
+            # All fields are read because a node of version 0.2.0 may omit rows that lack the requested fields.
+            everything = RowCondition(wanted.condition.predicate, None, tuple(schema.fields))
+            between = query.ValueDeletion(wanted.measurement, everything, *points.bounds())
+            await self._scan(policy, schema, between, points.add_existing)
+        return points.deletions()
+
+    async def _scan(
+        self,
+        policy: RetentionPolicy,
+        schema: MeasurementSchema,
+        wanted: ValueDeletion,
+        consume: Callable[[Sequence[Any]], None],
+    ) -> None:
+        """Pass the timestamps and tags of the matching points to ``consume``, in a query thread."""
+        rows = wanted.condition
+        measurement = MeasurementPlan(
+            wanted.measurement, predicate_to_wire(rows.predicate), rows.filter, list(rows.fields)
+        )
+        plan = SelectPlan(
+            min_ns=wanted.min_ns,
+            max_ns=wanted.max_ns,
+            sources=[SourcePlan(self.database.name, policy.name, [measurement])],
+            columns=[],
+            refs=[Ref(key, "tag") for key in sorted(schema.tags)],
+            calls=[],
+        )
+        places = lookups.shards_overlapping(self.database, policy, wanted.min_ns, wanted.max_ns)
+        slices = self.reader.rows.read_shards(plan, schema.extents, places, self.cancelled)
+        async with contextlib.aclosing(slices):
+            async for batches in slices:
+                await self.cancelled.guard(self.reader.work(consume, batches))

@@ -1,0 +1,97 @@
+"""Turns the points that a delete by value has found into time ranges of single series. Pure.
+
+Points arrive as record batches in any order: the timestamp first, then one column for each tag key.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import numpy as np
+
+from dsdbd.errors import RequestError
+from dsdbd.limits import MAX_DELETED_RANGES
+from dsdbd.model.predicate import AllOf, TagEquals
+from dsdbd.query import Deletion
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from dsdbd.model.columns import Bools, Int64s
+
+_TagValues = tuple[str, ...]
+"""The value of each tag key in a series; empty if the series does not have the tag."""
+
+
+class MatchingPoints:
+    """The points of one measurement that are to be deleted.
+
+    Call ``add`` for the matching points, then ``deletions``. To delete consecutive points with one range, call
+    ``coalesce`` in between, and then ``add_existing`` for every point of the measurement within ``bounds``.
+    """
+
+    def __init__(self, measurement: str, tag_keys: Sequence[str]) -> None:
+        self.count = 0
+        self._measurement = measurement
+        self._tag_keys = tag_keys
+        self._parts: dict[_TagValues, list[Int64s]] = {}
+        self._coalesced: dict[_TagValues, tuple[Int64s, Bools]] = {}
+        """By series the sorted timestamps, and whether a surviving point lies before each one and after the last."""
+
+    def add(self, batches: Sequence[Any]) -> None:
+        """Add points that match the condition."""
+        for series, times in _runs(batches):
+            self._parts.setdefault(series, []).append(times)
+            self.count += len(times)
+
+    def coalesce(self) -> None:
+        """Treat the points of each series as one range, until ``add_existing`` finds other points between them."""
+        for series, parts in self._parts.items():
+            times = np.sort(np.concatenate(parts))
+            gaps = np.zeros(len(times) + 1, dtype=np.bool_)
+            gaps[[0, -1]] = True
+            self._coalesced[series] = times, gaps
+        self._parts = {}
+
+    def bounds(self) -> tuple[int, int]:
+        """Return the earliest and the latest timestamp of the coalesced points."""
+        found = [times for times, _ in self._coalesced.values()]
+        return min(int(times[0]) for times in found), max(int(times[-1]) for times in found)
+
+    def add_existing(self, batches: Sequence[Any]) -> None:
+        """Split the ranges at each of these points that does not match."""
+        for series, existing in _runs(batches):
+            if series in self._coalesced:
+                times, gaps = self._coalesced[series]
+                at = times.searchsorted(existing)
+                gaps[at[times[np.minimum(at, len(times) - 1)] != existing]] = True
+
+    def deletions(self) -> list[Deletion]:
+        """Return the ranges to delete. Raises RequestError if there are too many."""
+        ranges = {series: (np.concatenate(parts),) * 2 for series, parts in self._parts.items()}
+        ranges |= {series: (times[gaps[:-1]], times[gaps[1:]]) for series, (times, gaps) in self._coalesced.items()}
+        if sum(len(firsts) for firsts, _ in ranges.values()) > MAX_DELETED_RANGES:
+            raise RequestError(
+                f"nothing was deleted: more than {MAX_DELETED_RANGES} separate points of {self._measurement} match the "
+                "condition; delete them in several statements, each with a time range"
+            )
+        deletions = []
+        for series, (firsts, lasts) in ranges.items():
+            predicate = AllOf(tuple(map(TagEquals, self._tag_keys, series))) if series else None
+            spans = zip(firsts.tolist(), lasts.tolist(), strict=True)
+            deletions += [Deletion(self._measurement, predicate, first, last) for first, last in spans]
+        return deletions
+
+
+def _runs(batches: Sequence[Any]) -> Iterator[tuple[_TagValues, Int64s]]:
+    """Yield each stretch of rows that belong to one series."""
+    for batch in batches:
+        times, tags = batch.column(0).to_numpy(), batch.columns[1:]
+        is_start: Bools = np.arange(len(times)) == 0
+        for column in tags:
+            codes = column.indices.fill_null(-1).to_numpy()
+            is_start[1:] |= codes[1:] != codes[:-1]
+        starts = np.flatnonzero(is_start)
+        values = [column.take(starts).to_pylist() for column in tags]
+        for number, run in enumerate(np.split(times, starts)[1:]):
+            yield tuple(column[number] or "" for column in values), run

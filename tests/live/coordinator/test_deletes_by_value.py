@@ -1,0 +1,150 @@
+"""DELETE by value, combined with type changes, renames and UNDROP, on three nodes with two replicas."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator
+
+import pytest
+
+from tests.live.coordinator.test_writes_during_failures import create
+from tests.live.daemons import Cluster, Daemon
+
+pytestmark = [pytest.mark.slow]
+WEEK_S = 7 * 86_400
+_names = (f"d{number}" for number in itertools.count())
+
+
+class Database:
+    """A new database; each request goes to the next node."""
+
+    def __init__(self, nodes: list[Daemon]) -> None:
+        self.name, self.nodes = next(_names), nodes
+        self._next = itertools.cycle(nodes)
+        create(nodes, self.name, "REPLICATION 2 NAME raw")
+
+    def write(self, *lines: str, status: int = 204, **params: str) -> None:
+        answer = next(self._next).write("\n".join(lines), db=self.name, precision="s", consistency="all", **params)
+        assert answer.status == status, answer
+
+    def error(self, statement: str) -> str:
+        answer = next(self._next).query(statement.replace("$db", self.name), db=self.name)
+        return answer.get("error") or answer["results"][0].get("error", "")
+
+    def run(self, *statements: str) -> None:
+        for statement in statements:
+            assert self.error(statement) == "", statement
+
+    def rows(self, statement: str) -> list[list]:
+        first, *others = (node.rows(statement, db=self.name, consistency="linearizable") for node in self.nodes)
+        assert all(one == first for one in others)
+        return first
+
+    def values(self, statement: str) -> list:
+        return [row[1] for row in self.rows(statement)]
+
+    def drop_oldest_shards(self) -> list[int]:
+        series = self.nodes[0].query("SHOW SHARDS", consistency="linearizable")["results"][0]["series"]
+        (shards,) = (one["values"] for one in series if one["name"] == self.name)
+        oldest = [row[0] for row in shards if row[4] == min(one[4] for one in shards)]
+        self.run(*(f"DROP SHARD {shard}" for shard in oldest))
+        return oldest
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
+    cluster = Cluster(tmp_path_factory.mktemp("deletes"))
+    try:
+        yield cluster.grow(3)
+    finally:
+        cluster.close()
+
+
+@pytest.fixture
+def db(nodes: list[Daemon]) -> Database:
+    return Database(nodes)
+
+
+@pytest.mark.parametrize("source", ["FROM pump", "FROM /pump/", ""])
+def test_points_without_the_field_survive_everywhere(db: Database, source: str) -> None:
+    db.run("CREATE RETENTION POLICY years ON $db DURATION INF REPLICATION 2")
+    db.write('pump,id=1 flow=1,status="fault" 1', "pump,id=1 flow=2 2", f"pump,id=1 flow=3 {WEEK_S}", "pump2 flow=4 1")
+    db.write("pump,id=1 mean=5 1", rp="years")
+    # The first statement removes the last value of the field; repeating it must not read the name as an absent tag.
+    for times in ("", "", f" AND time >= {WEEK_S}s"):
+        db.run(f"DELETE {source} WHERE status != 'ok'{times}")
+        assert db.values("SELECT flow FROM /pump/") == [2, 3, 4]
+        assert db.values("SELECT mean FROM years.pump") == [5]
+
+
+def test_every_type_of_a_field_is_compared(db: Database) -> None:
+    values = ["1.5", "2i", '"unavailable"', "true"]
+    db.write(
+        *(f"power v={value} {week * WEEK_S}" for week, value in enumerate(values)), f'power v="9" {2 * WEEK_S + 1}'
+    )
+    db.run("DELETE FROM power WHERE v = 'unavailable' OR v = true OR v > 1.7")
+    assert db.values("SELECT v::float FROM power") == [1.5]
+    assert db.values("SELECT v::string FROM power") == ["9"]
+    assert db.rows("SHOW FIELD KEYS") == [["v", "float"], ["v", "string"]]
+
+
+def test_a_large_delete_keeps_points_of_another_type_between_the_matches(db: Database) -> None:
+    db.write(*(f"m,s=a v=1 {week * WEEK_S + at}" for week in (0, 2) for at in range(6_000)), f'm,s=a v="x" {WEEK_S}')
+    db.write("m,s=a other=7 -1", "m v=0 5")
+    db.run("DELETE FROM m WHERE v > 0")
+    assert db.values("SELECT v::float FROM m") == [0]
+    assert db.values("SELECT v::string FROM m") == ["x"]
+    assert db.values("SELECT other FROM m") == [7]
+
+
+def test_a_deleted_field_no_longer_hides_a_tag(db: Database) -> None:
+    db.write("m,entity=a v=1 1", "m,entity=b v=2,entity=10 2", "m,entity=c v=3 3")
+    assert "both a tag and a field" in db.error("DELETE FROM m WHERE entity != 'a'")
+    assert db.values("SELECT v FROM m") == [1, 2, 3]
+    db.run("DELETE FROM m WHERE entity = 10")
+    assert db.values("SELECT v FROM m WHERE entity = 'a'") == [1]
+    assert db.rows("SHOW FIELD KEYS") == [["v", "float"]]
+    db.run("DROP SERIES FROM m WHERE entity = 'a'")
+    assert db.values("SELECT v FROM m") == [3]
+
+
+def test_every_node_accepts_a_new_type_as_soon_as_the_last_value_is_deleted(db: Database) -> None:
+    db.write("m other=1 0")
+    for value, wrong in (("1", '"a"'), ('"a"', "1"), ("true", '"a"'), ("1", "true")):
+        db.write(f"m v={value} 1")
+        for _ in db.nodes:
+            db.write(f"m v={wrong} 2", status=400)
+        for _ in db.nodes:
+            db.write(f"m v={value} 1")
+        db.run("DELETE FROM m WHERE time = 1s")
+
+
+@pytest.mark.parametrize("statement", ["DELETE FROM m WHERE v > 100", "DELETE WHERE host = 'bad'"])
+@pytest.mark.parametrize("dropped", ["shards", "policy"])
+def test_deleted_values_are_not_restored(db: Database, dropped: str, statement: str) -> None:
+    db.write("m,host=a v=1 1", "m,host=bad v=999 2", f"m,host=a v=2 {WEEK_S}")
+    if dropped == "shards":
+        undrops = [f"UNDROP SHARD {shard}" for shard in db.drop_oldest_shards()]
+    else:
+        db.run("DROP RETENTION POLICY raw ON $db")
+        undrops = ["UNDROP RETENTION POLICY raw ON $db"]
+    db.run(statement, *undrops)
+    assert db.values("SELECT v FROM raw.m") == [1, 2]
+
+
+@pytest.mark.parametrize(
+    "statement", ["DELETE FROM /cel/", "DELETE FROM cellar WHERE s != 'ok'", "DROP MEASUREMENT cellar"]
+)
+@pytest.mark.parametrize("between", ["rename", "new policy"])
+def test_restored_points_can_be_deleted(db: Database, between: str, statement: str) -> None:
+    db.write('cellar t=1,s="bad" 1', f"cellar t=2 {WEEK_S}")
+    shards = db.drop_oldest_shards()
+    if between == "rename":
+        db.run("ALTER MEASUREMENT cellar RENAME TO vault")
+    else:
+        db.run("DROP RETENTION POLICY raw ON $db", "CREATE RETENTION POLICY raw ON $db DURATION INF REPLICATION 2")
+    db.write(f"cellar t=3 {WEEK_S}")
+    db.run(*(f"UNDROP SHARD {shard}" for shard in shards))
+    assert db.values("SELECT t FROM cellar") == [1, 3]
+    db.run(statement)
+    assert db.values("SELECT t FROM cellar") == ([3] if "WHERE" in statement else [])
