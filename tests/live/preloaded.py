@@ -31,7 +31,7 @@ from typing import TYPE_CHECKING, BinaryIO
 from dsdbd.startup.imports import quick_imports
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
 DSDBD = Path(sys.executable).parent / "dsdbd"
 PRELOADED = 2
@@ -101,12 +101,16 @@ class _Preloaded:
     control: socket.socket
 
     @classmethod
-    def start(cls, module: str) -> _Preloaded:
+    def start(cls, module: str, environ: Mapping[str, str] | None = None) -> _Preloaded:
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs:
             command = [sys.executable, "-m", __name__, module, str(theirs.fileno())]
             process = subprocess.Popen(
-                command, cwd=Path(__file__).parents[2], stdin=subprocess.DEVNULL, pass_fds=[theirs.fileno()]
+                command,
+                cwd=Path(__file__).parents[2],
+                env=environ,
+                stdin=subprocess.DEVNULL,
+                pass_fds=[theirs.fileno()],
             )
         started = cls(process, ours)
         atexit.register(started.end)
@@ -139,6 +143,20 @@ def start_module(
     """Run ``module.main()`` in a new process; without ``errors`` it shares the standard error of the tests."""
     error_output = 2 if errors is None else errors.fileno()
     return _fork(_preloaded_with(module, 0), [module, *arguments], os.environ, output.fileno(), error_output)
+
+
+@contextlib.contextmanager
+def module_starter(
+    module: str, environ: Mapping[str, str]
+) -> Iterator[Callable[[Sequence[str], BinaryIO], ForkedProcess]]:
+    """Like ``start_module``, with a dedicated preloaded process, for a module that reads ``environ`` on import."""
+    preloaded = _Preloaded.start(module, environ)
+    try:
+        yield lambda arguments, output: _fork(
+            preloaded, [module, *arguments], environ, output.fileno(), output.fileno()
+        )
+    finally:
+        preloaded.end()
 
 
 def _fork(

@@ -1,0 +1,71 @@
+"""Runs one scenario and reports the steps that led to a difference."""
+
+from __future__ import annotations
+
+import math
+import random
+import time
+import traceback
+from collections import Counter
+from typing import TYPE_CHECKING, NamedTuple
+
+from tests.model_based.checks import check
+from tests.model_based.operations import Operations
+from tests.model_based.reference import Reference
+from tests.model_based.system import Difference, running_system
+from tests.model_based.thresholds import choose_thresholds
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+_LOG_LINES = 40
+
+
+class Scenario(NamedTuple):
+    """Determines the steps and queries of a run. A run with more steps starts with the same steps."""
+
+    seed: int
+    nodes: int
+    thresholds: str
+    steps: int
+
+    def arguments(self) -> list[str]:
+        return [word for name, value in self._asdict().items() for word in (f"--{name}", str(value))]
+
+
+def run(scenario: Scenario, root: Path, deadline_s: float = math.inf) -> Counter[str]:
+    """Return how often each operation ran; raise Difference with a report. Stops early at a monotonic deadline."""
+    trace: list[str] = []
+    done: Counter[str] = Counter()
+    reference, step = Reference(), 0
+    thresholds = choose_thresholds(scenario.thresholds, scenario.seed)
+    try:
+        with running_system(root, scenario.nodes, thresholds, scenario.seed, trace) as system:
+            operations = Operations(
+                random.Random(scenario.seed), reference, system, real_sizes=scenario.thresholds == "real"
+            )
+            while step < scenario.steps and time.monotonic() < deadline_s:
+                step += 1
+                trace.append(f"step {step}")
+                for node in system.nodes:
+                    node.disconnect()  # before the daemon closes an idle connection
+                name, changed = operations.step()
+                source = random.Random(f"{scenario.seed} {step}")
+                check(source, reference, system, changed, everything=step % 25 == 0)
+                done[name] += 1
+    except Exception as error:
+        problem = str(error) if isinstance(error, Difference) else traceback.format_exc()
+        replay = " ".join(scenario._replace(steps=step).arguments())
+        report = [*trace, *_logged_errors(root), f"FAILED at step {step}: {problem}"]
+        raise Difference("\n".join([*report, f"replay: python -m tests.model_based {replay}"])) from None
+    return done
+
+
+def _logged_errors(root: Path) -> list[str]:
+    """Return the last traceback in the log of each node."""
+    lines = []
+    for path in sorted(root.glob("*/log")):
+        _, marker, rest = path.read_text().rpartition("Traceback")
+        if marker:
+            lines += [f"log of {path.parent.name}:", *(marker + rest).splitlines()[:_LOG_LINES]]
+    return lines
