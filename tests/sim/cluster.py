@@ -62,6 +62,9 @@ class SimCluster:
         self.end_s = self.sim.now_s + duration_s
         self.faults_end_s = self.end_s - RECOVERY_S
 
+    def directory_of(self, address: str) -> Path:
+        return self.directory / address.replace(":", "_")
+
     def _transport_of(self, address: str) -> PeerTransport | None:
         node = self.nodes.get(address)
         return node.transport if node is not None and node.core.fatal is None and not node.journal.dead else None
@@ -109,6 +112,9 @@ class SimCluster:
         self.sim.after(2.5, self._admit_learners)
         self.sim.run_until(self.end_s)
         self._check_invariants()
+        return self._finish()
+
+    def _finish(self) -> Outcome:
         for node in list(self.nodes.values()):
             node.crash(power_cut=False)
         shutil.rmtree(self.directory, ignore_errors=True)
@@ -255,8 +261,8 @@ class SimCluster:
             if address in self.nodes:
                 self.nodes[address].crash(power_cut=False)
             self.outside.discard(address)
-            shutil.rmtree(self.directory / address.replace(":", "_"), ignore_errors=True)
-            SimNode(self, address, sorted(voters))
+            shutil.rmtree(self.directory_of(address), ignore_errors=True)
+            SimNode(self, address, list(leader.transport.prepare_learner(address)))
             self.outcome.joins += 1
 
     def _admit_learners(self) -> None:
@@ -264,10 +270,9 @@ class SimCluster:
         leader = self.leader()
         if leader is None:
             return
-        for address, learner in sorted(leader.transport.learners.items()):
-            held = leader.core.match_index(learner)
-            behind = leader.journal.last.log_index - (held or 0)
-            if address not in self.outside and held is not None and behind <= CAUGHT_UP_ENTRIES:
+        for address in sorted(leader.transport.learners.keys() - self.outside):
+            lag = leader.transport.learner_lag(address)
+            if lag is not None and lag <= CAUGHT_UP_ENTRIES:
                 leader.core.change_members(Change("add", address), lambda _answer, _reason: None)
                 leader.kick()
                 return

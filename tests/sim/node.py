@@ -82,7 +82,7 @@ class CountingMachine:
 class SimNode:
     def __init__(self, cluster: SimCluster, address: str, bootstrap: list[str]) -> None:
         self.cluster, self.address = cluster, address
-        self.directory = cluster.directory / address.replace(":", "_")
+        self.directory = cluster.directory_of(address)
         self.directory.mkdir(exist_ok=True)
         self.machine = CountingMachine(cluster, address)
         self.transport = PeerTransport(address)

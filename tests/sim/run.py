@@ -26,6 +26,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--faults", default="", help="comma-separated; by default all of them")
     parser.add_argument("--compact", type=int, default=40, help="entries after which the log is compacted")
     parser.add_argument("--no-barrier", action="store_true", help="negative control: promise before syncing")
+    parser.add_argument("--membership", action="store_true", help="grow from one node and crash during each change")
     parser.add_argument("--json", action="store_true")
     return parser.parse_args()
 
@@ -33,6 +34,7 @@ def parse() -> argparse.Namespace:
 def main() -> int:
     arguments = parse()
     from tests.sim.cluster import FAULTS, SimCluster
+    from tests.sim.membership import MembershipCluster
 
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
     memory = Path("/dev/shm")
@@ -43,7 +45,7 @@ def main() -> int:
     started_s = time.process_time()
     try:
         for seed in range(arguments.start, arguments.start + arguments.seeds):
-            cluster = SimCluster(
+            cluster = (MembershipCluster if arguments.membership else SimCluster)(
                 seed,
                 base / "cluster",
                 node_count=arguments.nodes or (5 if seed % 2 else 3),

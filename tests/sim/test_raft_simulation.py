@@ -40,6 +40,15 @@ def test_no_seed_loses_a_command_while_members_change():
     assert report["joins"] > 15
 
 
+@pytest.mark.parametrize(("start", "seeds", "compact"), [(0, 100, 5000), (100, 30, 20)], ids=["log", "snapshots"])
+def test_the_cluster_recovers_from_crashes_during_membership_changes(start, seeds, compact):
+    report = simulate("--membership", "--start", str(start), "--seeds", str(seeds), "--compact", str(compact))
+    assert report["bad"] == {}
+    assert report["exceptions"] == {}
+    assert report["joins"] > 3 * seeds
+    assert report["elections"] > 4 * seeds
+
+
 def test_without_the_sync_the_simulation_finds_lost_commands():
     report = simulate("--seeds", "10", "--start", "7000", "--seconds", "40", "--no-barrier")
     assert len(report["bad"]) >= 3

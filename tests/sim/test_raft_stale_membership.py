@@ -90,6 +90,18 @@ def test_a_joiner_whose_vote_was_rolled_back_is_admitted_by_the_next_leader(clus
     assert joiner.core.leader == successor.address
 
 
+def test_a_learner_forgets_a_leader_that_has_stepped_down(cluster):
+    for address in VOTERS:
+        SimNode(cluster, address, VOTERS)
+    leader = lead(cluster)
+    learner = SimNode(cluster, SMALL, VOTERS)
+    cluster.run_until(lambda: learner.core.leader == leader.address)
+    for address in set(VOTERS) - {leader.address}:
+        cluster.nodes[address].crash(power_cut=False)
+    cluster.run_until(lambda: learner.core.leader is None)
+    assert TCPNode(leader.address) in learner.transport.links
+
+
 def removed_while_down(cluster):
     """A cluster of four from which SMALL was removed while it was down; its leader."""
     for address in [SMALL, *VOTERS]:

@@ -188,9 +188,8 @@ class Admission:
             # The joining node must not inherit it: it does not remember the votes and entries its predecessor
             # confirmed.
             await self._voters.take_vote(request.tcp_addr)
-        return encode(
-            PrepareAnswer(self._node.cluster_id, raft.status().voters, self._node.metadata.state.recovered_ns)
-        )
+        voters = await self._voters.prepare_learner(raft, request.tcp_addr)
+        return encode(PrepareAnswer(self._node.cluster_id, voters, self._node.metadata.state.recovered_ns))
 
     async def _end_former_vote(self, raft: RaftNode, request: JoinRequest) -> None:
         """Take the vote that a member has under a former address, so that it can get one under its new address.

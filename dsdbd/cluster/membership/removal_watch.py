@@ -118,4 +118,7 @@ class RemovalWatch:
         if raft is not None and ((newer and not is_registered) or (answer.voters and raft.status().removed)):
             await self._own_vote.give_up(answer.voters or voters, may_return=is_registered)
             return True
+        if raft is not None and answer.leader:
+            # The leader may have become a voter while this node was down, and then neither would dial the other.
+            raft.reach(answer.leader)
         return False

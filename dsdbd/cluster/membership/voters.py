@@ -40,6 +40,14 @@ class Voters:
         votes = (one for one in raft.status().voters if self._node.peers.current(one) == address)
         return next(votes, address)
 
+    @staticmethod
+    async def prepare_learner(raft: RaftNode, address: str) -> tuple[str, ...]:
+        """Return the voters with which a new learner starts Raft. Raises Unavailable."""
+        try:
+            return await raft.prepare_learner(address, _CHANGE_TIMEOUT_S)
+        except NotCommitted as error:
+            raise Unavailable(f"the list of voters is not committed ({error.reason.lower()}); try again") from error
+
     async def give_vote(self, address: str) -> None:
         """Make a learner a voter once it is connected and has caught up. Raises Unavailable."""
         deadline_s = asyncio.get_running_loop().time() + CATCH_UP_S
@@ -58,6 +66,9 @@ class Voters:
             if asyncio.get_running_loop().time() > deadline_s:
                 state = "is not connected" if lag is None else f"still misses {lag} entries"
                 raise Unavailable(f"{address} {state} after {CATCH_UP_S:g}s; it will be admitted when it has caught up")
+            if lag is None:
+                # The learner dials the voters that it knows, and this node may have become a voter since.
+                raft.reach(address)
             await asyncio.sleep(0.02)
 
     async def take_vote(self, address: str) -> None:

@@ -12,7 +12,8 @@ A leader sends an append before it has synced its own log, which it must have be
 10.2.1). One client at the leader went from 344 to 573 commands/s by that, 64 clients from 3,940 to 5,116.
 
 tests/sim runs the real core, journal and snapshots under seeded crashes, power cuts, partitions and membership changes,
-and a build that acknowledges before it syncs, in which it must find the errors.
+and a build that acknowledges before it syncs, in which it must find the errors. ``tests/sim/membership.py`` aims
+crashes at each membership change of a cluster that grows from one node.
 """
 
 from dsdbd.meta.raft.api import NotCommitted, PeerStatus, RaftStatus, RaftTimings, StateMachine

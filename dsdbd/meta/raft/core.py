@@ -232,6 +232,9 @@ class RaftCore(CoreStatus):
 
     def _SyncObj__connectedToAnyone(self) -> bool:  # noqa: N802
         """Whether to campaign; the library calls this exactly when the election timer has fired."""
+        if not self._leader_alive():
+            # Also on a node that cannot campaign, which would otherwise report its last leader for ever.
+            self._lose_leader()
         if not self.is_voter:
             return False
         others = self._SyncObj__otherNodes
@@ -325,7 +328,7 @@ class RaftCore(CoreStatus):
         if self.fatal is not None:
             return False
         match message["type"]:
-            case "prevote" | "request_vote" if self.abstains:
+            case "prevote" | "request_vote" if self.abstains or self._is_new_learner():
                 return False
             case "prevote":
                 self._answer_prevote(node, message)

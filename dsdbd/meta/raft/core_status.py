@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 from dsdbd.errors import DSDBError
 from dsdbd.meta.raft import library
@@ -10,6 +10,9 @@ from dsdbd.meta.raft.api import RaftTimings, Role
 from dsdbd.meta.raft.library import LEADER, LONG_AGO_S, Node, TCPNode, monotonic_s
 from dsdbd.meta.raft.log.journal import Journal
 from dsdbd.meta.raft.log.membership import Change, members_before, parse_change
+
+_INITIAL_INDEX: Final = 1
+"""Index of the no-op entry that the library writes into every new log."""
 
 
 class CoreStatus(library.SyncObj):  # type: ignore[misc]  # the library is untyped
@@ -78,6 +81,15 @@ class CoreStatus(library.SyncObj):  # type: ignore[misc]  # the library is untyp
         """Whether a membership change is not committed yet."""
         return any(parse_change(entry.command) for entry in self.journal.after(self.raftCommitIndex))
 
+    def is_removing(self, address: str) -> bool:
+        """Return whether the log has an uncommitted entry that removes the voter ``address``."""
+        removal = Change("rem", address)
+        return any(parse_change(entry.command) == removal for entry in self.journal.after(self.raftCommitIndex))
+
+    def committed_voters(self) -> tuple[str, ...]:
+        """Return the voters without the effect of a membership change that may still be rolled back."""
+        return self.voters_at(self.raftCommitIndex)
+
     def is_isolated(self) -> bool:
         """Whether no leader was heard for so long that the peers which should dial this node may not know it."""
         since_s = max(self._leader_contact_s, self._started_s)
@@ -86,6 +98,11 @@ class CoreStatus(library.SyncObj):  # type: ignore[misc]  # the library is untyp
     def match_index(self, node: Node) -> int | None:
         """Highest log index that ``node`` is known to hold; None unless this node leads."""
         return self._SyncObj__raftMatchIndex.get(node) if self.is_leader else None
+
+    def lag_of(self, node: Node) -> int | None:
+        """Return how many entries ``node`` lacks; None unless this node leads and ``node`` has acknowledged one."""
+        held = self.match_index(node)
+        return None if held is None or held <= _INITIAL_INDEX else max(0, self.journal.last.log_index - held)
 
     def progress(self, node: Node) -> tuple[object, ...]:
         """Values of which at least one changes when a message of ``node`` gives the next tick something to do."""
@@ -113,6 +130,14 @@ class CoreStatus(library.SyncObj):  # type: ignore[misc]  # the library is untyp
         addresses = [node.id for node in self._SyncObj__otherNodes]
         self._others = tuple(TCPNode(address) for address in addresses)
         self.voters = tuple(sorted([*addresses, self.self_address] if self.is_voter else addresses))
+
+    def _is_new_learner(self) -> bool:
+        """Return whether this node is a learner that has not received any entry yet.
+
+        No leader has added such a node (see ``lag_of``). A candidate that asks for its vote has an outdated
+        configuration, with an earlier node at the same address, and could win against the real leader.
+        """
+        return not self.is_voter and self.journal.last.log_index <= _INITIAL_INDEX
 
     def _majority_answers(self, window_s: float) -> bool:
         now_s, last_s = monotonic_s(), self._SyncObj__lastResponseTime

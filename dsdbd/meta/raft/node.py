@@ -312,6 +312,26 @@ class RaftNode:
 
     # --- members
 
+    def reach(self, address: str) -> None:
+        """Connect to a learner or a leader that this node's configuration may not contain. Any thread may call it."""
+
+        def dial() -> None:
+            if self._running:
+                self._transport.reach(address)
+
+        self._thread.call_soon(dial)
+
+    async def prepare_learner(self, address: str, timeout_s: float) -> tuple[str, ...]:
+        """Return the voters with which a node at ``address`` starts as a learner. Raises NotCommitted.
+
+        The barrier commits a pending change first, such as the removal of an earlier node at that address.
+        """
+        await self.barrier(timeout_s)
+        voters: tuple[str, ...] = await self._commit(
+            lambda done: done(self._transport.prepare_learner(address), FAIL_REASON.SUCCESS), timeout_s
+        )
+        return voters
+
     async def add_voter(self, address: str, timeout_s: float) -> None:
         """Make ``address`` a voter as soon as it is connected and has caught up; only the leader can. Idempotent.
 
@@ -327,6 +347,7 @@ class RaftNode:
                 return
             if monotonic_s() >= deadline_s:
                 raise NotCommitted("LEARNER_BEHIND", outcome_unknown=False)
+            self.reach(address)
             await asyncio.sleep(_POLL_S)
 
     async def remove_voter(self, address: str, timeout_s: float) -> None:
@@ -375,12 +396,8 @@ class RaftNode:
         return connected > 0 and 2 * (1 + connected) > len(voters)
 
     def learner_lag(self, address: str) -> int | None:
-        """Entries that the learner ``address`` is behind; None when it is not connected, or this node does not lead."""
-        core, learner = self._core, self._transport.learners.get(address)
-        if core is None or learner is None:
-            return None
-        held = core.match_index(learner)
-        return None if held is None else max(0, core.journal.last.log_index - held)
+        """Return how many entries a learner lacks; None unless this node leads and replicates to the learner."""
+        return self._transport.learner_lag(address)
 
     # --- status
 

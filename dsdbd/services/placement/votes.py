@@ -54,7 +54,8 @@ class Votes(LeaderJob):
         log.info("vote given" if change.votes else "vote taken", address=change.address)
 
     async def _give(self, raft: RaftNode, address: str) -> None:
-        offer = encode(VoteOffer(raft.status().voters, self._node.metadata.state.recovered_ns))
+        voters = await self._voters.prepare_learner(raft, address)
+        offer = encode(VoteOffer(voters, self._node.metadata.state.recovered_ns))
         try:
             await self._node.peers.call(address, "POST", "/cluster/vote", offer, timeout_s=_OFFER_TIMEOUT_S)
             await self._voters.give_vote(address)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from dsdbd.meta.identity import Identity, Phase, save_identity
 from tests.live.daemons import free_port, wait_until
 
 if TYPE_CHECKING:
@@ -133,6 +134,35 @@ def test_killed_while_forming(cluster: Cluster) -> None:
             daemon.kill()
         cluster.daemons.clear()
         cluster.root = cluster.root / "next"
+
+
+def test_a_joining_node_that_does_not_know_the_leader_is_admitted(cluster: Cluster) -> None:
+    """A node that crashed while joining knows the voters of that time; a node that joined later may lead now."""
+    nodes = cluster.grow(2)
+    leader = cluster.leader()
+    (follower,) = (daemon for daemon in nodes if daemon is not leader)
+    joiner = cluster.add()
+    (joiner.root / "meta").mkdir(parents=True)
+    cluster_id = leader.status()["cluster_id"]
+    save_identity(
+        joiner.root / "meta", Identity("a" * 32, cluster_id, joiner.address, Phase.JOINING, (follower.address,))
+    )
+    joiner.start()
+    one_cluster(cluster)
+
+
+def test_a_joining_node_reports_that_it_has_no_leader(cluster: Cluster) -> None:
+    joiner = cluster.add()
+    (joiner.root / "meta").mkdir(parents=True)
+    dead = f"127.0.0.1:{free_port()}"
+    save_identity(joiner.root / "meta", Identity("a" * 32, "c" * 32, joiner.address, Phase.JOINING, (dead,)))
+    joiner.start(wait=False)
+    wait_until(lambda: "waiting to be admitted" in joiner.log, "the node tries to join")
+    health = joiner.get("/health")
+    checks = {check["name"]: check["message"] for check in health.json["checks"]}
+    assert health.status == 503
+    assert "membership" in checks
+    assert dead in checks["leader"]
 
 
 def test_while_waiting_it_answers_and_says_for_whom(cluster: Cluster) -> None:

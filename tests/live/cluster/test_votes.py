@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+import msgspec
 import pytest
 
+from dsdbd.meta.identity import load_identity, save_identity
+from dsdbd.meta.raft.log.journal import Journal
+from dsdbd.meta.stored_metadata import CACHE_NAME
 from tests.live.cluster.test_bootstrap import no_traceback
 from tests.live.daemons import wait_until
 
@@ -52,3 +56,41 @@ def test_a_lost_voter_is_replaced_and_the_role_follows_the_setting(cluster: Clus
     fourth.start()
     wait_until(lambda: len(first.servers()["meta_nodes"]) == 4, "it may vote again")
     no_traceback(cluster.daemons)
+
+
+def test_a_learner_finds_a_leader_that_it_does_not_know(cluster: Cluster) -> None:
+    """A node crashed after it was offered a vote, and the voters changed before it returned."""
+    first = cluster.grow(3)[0]
+    fourth = cluster.add(join=[first.meta_address]).start()
+    assert fourth.stop() == 0
+    leader = cluster.leader()
+    known = (next(daemon.address for daemon in cluster.running() if daemon is not leader),)
+    meta_dir = fourth.root / "meta"
+    save_identity(meta_dir, msgspec.structs.replace(load_identity(meta_dir), follows=False, voters=known))
+    (meta_dir / "raft").mkdir()
+    Journal(meta_dir / "raft" / "raft.journal", first_members=known).close()
+    fourth.start()
+    fourth.rows("CREATE DATABASE d")
+
+
+def test_a_node_without_a_vote_reports_a_missing_leader_and_missing_metadata(cluster: Cluster) -> None:
+    voter = cluster.add().start()
+    follower = cluster.add(join=[voter.meta_address], settings={"meta": ["enabled = false"]}).start()
+    voter.kill()
+
+    def reports_no_leader() -> bool:
+        try:
+            return "leader" in [check["name"] for check in follower.get("/health").json["checks"]]
+        except OSError:
+            return False
+
+    wait_until(reports_no_leader, "the node reports that it has no leader")
+    assert follower.stop() == 0
+    (follower.root / "meta" / CACHE_NAME).unlink()
+    follower.start(wait=False)
+    wait_until(reports_no_leader, "the restarted node reports that it has no leader")
+    assert "no metadata yet" in follower.query("SHOW SERVERS")["error"]
+    assert follower.get("/ready", **{"for": "query"}).status == 503
+    voter.start()
+    follower.wait_ready()
+    assert len(follower.servers()["data_nodes"]) == 2

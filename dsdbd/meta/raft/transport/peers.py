@@ -5,7 +5,9 @@ an authenticated node that claims to be a voter, but is not in this node's possi
 provisional peer are accepted, because it may be the leader that sends the newer configuration; only a leader can answer
 "not a member".
 
-There is one link per pair of voters: normally the larger address dials.
+There is one link per pair of voters: normally the larger address dials. A node dials only the voters of its own
+configuration, so a learner and a leader that was added after the learner last heard from the cluster would never find
+each other. ``reach`` connects them.
 """
 
 from __future__ import annotations
@@ -20,6 +22,8 @@ from dsdbd.meta.raft.transport.handshake import PeerRole
 from dsdbd.meta.raft.transport.messages import Message, check_message
 
 _DUPLICATE_WINDOW_S: Final = 2.0
+_REACH_S: Final = 3.0
+"""How long an address is dialed after the last call of ``reach``."""
 _FROM_LEARNER_NODE: Final = frozenset(("next_node_idx", "apply_command", "apply_command_response"))
 
 _HEARTBEAT: Final = frozenset(("append_entries", "next_node_idx"))
@@ -61,6 +65,7 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
         self.on_not_a_member: Callable[[str], None] = lambda _peer: None
         self.on_wanted: Callable[[], None] = lambda: None
         self._node_of: dict[Link, Node] = {}
+        self._reach_until_s: dict[str, float] = {}
 
     def attach(self, core: Any, others: list[Node]) -> None:
         """Give the transport its core and the other voters, as recovered from disk."""
@@ -74,6 +79,32 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
         gets the entries that replace it.
         """
         return "voter" if self.core.vote_is_certain() else "joining"
+
+    def reach(self, address: str) -> None:
+        """Dial a node for the next few seconds, even if this node's configuration does not contain it.
+
+        A leader calls this for a learner that it is about to add, a node without a leader for the leader that another
+        member reports.
+        """
+        if address != self.self_address:
+            self._reach_until_s[address] = monotonic_s() + _REACH_S
+            self.on_wanted()
+
+    def prepare_learner(self, address: str) -> tuple[str, ...]:
+        """Return the voters with which a node at ``address`` starts its new log; called on the leader.
+
+        A learner keeps every voter of that list that no log entry removes, so the list excludes uncommitted changes.
+        The link to an earlier learner at the address is closed: its progress must not count for the new log.
+        """
+        self._drop_learner(address)
+        voters: tuple[str, ...] = self.core.committed_voters()
+        return voters
+
+    def learner_lag(self, address: str) -> int | None:
+        """Return how many entries a learner lacks; None unless this node leads and replicates to the learner."""
+        learner = self.learners.get(address)
+        lag: int | None = None if learner is None else self.core.lag_of(learner)
+        return lag
 
     # --- for the library
 
@@ -104,7 +135,11 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
 
     def send(self, node: Node, message: Message) -> bool:
         """Send a message of the library, or of the core, to ``node``."""
-        link = self.links.get(node) or self.links.get(self.learners.get(node.id))
+        link = self._link_to(node)
+        if link is not None and message.get("entries") and node not in self.nodes and self.core.is_removing(link.peer):
+            # A node stops campaigning when it has the entry that removes it. If no other running node had that entry,
+            # the node would also deny its vote to every candidate, because its log is the longest.
+            message = {**message, "entries": []}
         outgoing = self.core.outgoing(message) if link is not None else None
         sent = link is not None and outgoing is not None and link.send_message(outgoing)
         if not sent and message["type"] == "apply_command" and "request_id" in message:
@@ -125,11 +160,13 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
         node = TCPNode(link.peer)
         if node in self.nodes or (link.peer_role == "voter" and not self.core.is_leader):
             self._serve_voter(link, node)
-        elif link.peer_role == "joining":
+        elif link.peer_role == "joining" or link.dialed:
+            # The accepting side of a link does not state its role; a leader dials only voters and learners.
             previous = self.links.get(self.learners.get(link.peer))
-            if previous is not None:
-                self.lost(previous)
-                previous.close()
+            if previous is not None and self._loses_to(link, previous):
+                link.close()
+                return
+            self._drop_learner(link.peer)
             if len(self.learners) >= limits.MAX_RAFT_LEARNERS:
                 link.close()
                 return
@@ -197,7 +234,10 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
 
     def wanted(self) -> list[str]:
         """Addresses this node ought to dial and has no link to."""
-        return [node.id for node in self.nodes if node not in self.links and self._should_dial(node)]
+        now_s = monotonic_s()
+        self._reach_until_s = {address: end_s for address, end_s in self._reach_until_s.items() if end_s > now_s}
+        voters = [node.id for node in self.nodes if node not in self.links and self._should_dial(node)]
+        return voters + [address for address in self._reach_until_s if self._link_to(TCPNode(address)) is None]
 
     def _should_dial(self, node: Node) -> bool:
         # A leader also dials the peers that should dial it: they may have been down while it became a member. So does a
@@ -208,13 +248,19 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
 
     # --- binding
 
+    def _link_to(self, node: Node) -> Link | None:
+        return self.links.get(node) or self.links.get(self.learners.get(node.id))
+
+    def _loses_to(self, link: Link, previous: Link) -> bool:
+        """Return whether to close a new link: if both sides dial at once, both keep the link of the larger address."""
+        we_should_dial = self.self_address > link.peer
+        crossed = previous.dialed != link.dialed and link.dialed != we_should_dial
+        return crossed and monotonic_s() - previous.last_received_s < _DUPLICATE_WINDOW_S
+
     def _serve_voter(self, link: Link, node: Node) -> None:
-        previous = self.links.get(node) or self.links.get(self.learners.get(node.id))
+        previous = self._link_to(node)
         if previous is not None:
-            we_should_dial = self.self_address > node.id
-            crossed = previous.dialed != link.dialed and link.dialed != we_should_dial
-            if crossed and monotonic_s() - previous.last_received_s < _DUPLICATE_WINDOW_S:
-                # Both sides dialed at once: the link that the larger address dialed stays, on both sides.
+            if self._loses_to(link, previous):
                 link.close()
                 return
             self._node_of.pop(previous, None)
@@ -233,6 +279,12 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
     def _bind(self, link: Link, node: Node) -> None:
         self.links[node] = link
         self._node_of[link] = node
+
+    def _drop_learner(self, address: str) -> None:
+        link = self.links.get(self.learners.get(address))
+        if link is not None:
+            self.lost(link)
+            link.close()
 
     def _bind_learner(self, link: Link) -> None:
         learner = Node("learner " + link.peer)
