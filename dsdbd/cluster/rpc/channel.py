@@ -62,13 +62,15 @@ def lane_of(path_qs: str) -> Lane:
 class PeerUnreachable(ShardUnavailable):
     """A peer did not accept the connection or broke it.
 
-    ``sent`` tells whether it may have acted on the request, ``refused`` whether its machine says that nothing listens.
+    ``sent`` tells whether it may have acted on the request, ``refused`` whether its machine says that nothing listens,
+    ``closed`` whether it closed or reset the connection.
     """
 
-    def __init__(self, message: str, *, sent: bool, refused: bool = False) -> None:
+    def __init__(self, message: str, *, sent: bool, refused: bool = False, closed: bool = False) -> None:
         super().__init__(message)
         self.sent = sent
         self.refused = refused
+        self.closed = closed
 
 
 class Channel:
@@ -134,14 +136,14 @@ class Channel:
         return [one.socket for one in self._connections if one.is_open]
 
     @contextlib.asynccontextmanager
-    async def request(self, timeout_s: float) -> AsyncIterator[None]:
+    async def request(self, timeout_s: float, *, last_resort: bool = False) -> AsyncIterator[None]:
         """Hold a place for one request; waits for it at most ``timeout_s``, and is cancelled when the peer goes down.
 
         The code inside raises PeerUnreachable where the peer did not answer, which the circuit breaker counts; any
-        other error, and none, is an answer. Raises PeerUnreachable at once where the circuit is open or the queue is
-        full.
+        other error, and none, is an answer. Raises PeerUnreachable immediately if the queue is full, or if the circuit
+        is open and the request is not the caller's ``last_resort``.
         """
-        if self.lane in _WITH_BREAKER and not self.breaker.allows(time.monotonic()):
+        if self.lane in _WITH_BREAKER and not self.breaker.allows(time.monotonic()) and not last_resort:
             left_s = self.breaker.left_s(time.monotonic())
             raise PeerUnreachable(
                 f"{self.address} is not asked: its last {self.breaker.failures} answers failed; "
@@ -156,9 +158,12 @@ class Channel:
                 async with self._broken_off_when_down():
                     try:
                         yield
-                    except PeerUnreachable:
-                        judged = True
-                        self.breaker.failed(time.monotonic())
+                    except PeerUnreachable as error:
+                        # The breaker saves callers from waiting. A process that has exited makes no caller wait, and
+                        # its successor must not be locked out.
+                        judged = not (error.refused or error.closed)
+                        if judged:
+                            self.breaker.failed(time.monotonic())
                         raise
                     except Exception:
                         judged = True

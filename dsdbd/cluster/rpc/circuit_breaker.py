@@ -68,7 +68,7 @@ class CircuitBreaker(msgspec.Struct):
         self.open_until_s = now_s + _BACKOFF.pause_s(self.pauses)
 
     def gave_up(self) -> None:
-        """A request was cancelled by its caller, which says nothing about the peer."""
+        """Note a request that counts neither way: its caller cancelled it, or the peer's process has exited."""
         self.trial = False
 
     def healed(self) -> None:

@@ -78,9 +78,11 @@ KEPT_ALIVE = "application/x-dsdb-kept-alive"
 """Content type of an answer that took long: zero bytes while it was made, then a tag byte and the body."""
 TAG_ALIVE, TAG_ANSWER, TAG_ERROR = b"\0", b"\1", b"\2"
 _HELD_BACK = frozenset((Lane.WRITE, Lane.DELETE, Lane.BULK))
-"""Lanes in which requests to a peer that is down fail at once."""
-_LAST_RESORT_S = 1.0
-"""Time-out of a read from a peer that is down, which is tried only where no other replica is left."""
+"""Lanes in which requests to a peer that is down fail immediately, unless they are a last resort."""
+_PROBE_TIMEOUT_S = 1.0
+"""Time-out of the probe that precedes a last-resort request to a peer that is down."""
+_CLOSED = (ConnectionError, aiohttp.ServerDisconnectedError, aiohttp.ClientPayloadError)
+"""Errors of a request whose connection the peer has closed or reset."""
 _AWAY_S = 2.0
 """How long a peer is avoided after a connection to it failed."""
 _MOVED_S = 10.0
@@ -205,28 +207,31 @@ class PeerClient:
         cluster_id: str | None = None,
         lane: Lane | None = None,
         digest: str = "",
+        last_resort: bool = False,
     ) -> bytes:
         """The body of a 2xx answer of ``http://address path_qs``.
 
         ``timeout_s`` bounds the wait for a connection and the connection's silence, not the whole call. ``lane``: that
         of the path, when it is not given. ``digest``: ``signing.digest_of(body)``, if it is known. Raises
         PeerUnreachable, also at once where the peer is known to be down, or the error the peer answered with.
+
+        ``last_resort``: the caller has no better peer, so try this peer even if it is down or its circuit is open. That
+        applies to every read, because reads go to a peer that is ``lately_away`` only when no other owner is left.
         """
         address = self.current(address)
         lane = lane_of(path_qs) if lane is None else lane
-        if address in self._down:
-            if lane in _HELD_BACK:
-                raise PeerUnreachable(f"{address} is down: {self._down[address]}", sent=False)
-            if lane is Lane.READ:
-                timeout_s = min(timeout_s, _LAST_RESORT_S)
+        last_resort = last_resort or lane is Lane.READ
+        if address in self._down and (last_resort or lane in _HELD_BACK):
+            await self._require_return(address, probe=last_resort)
         own_cluster, uuid = self._sender()
         cluster = own_cluster if cluster_id is None else cluster_id
         headers = self._signed(method, path_qs, cluster, uuid, body, digest)
         lines = [f"{method} {path_qs} HTTP/1.1", f"Host: {address}", *(f"{name}: {headers[name]}" for name in headers)]
         head = "\r\n".join([*lines, f"Content-Length: {len(body)}", "", ""]).encode("ascii")
         line = self._line(address, lane)
-        async with line.request(timeout_s), self._explained(address, OSError, BrokenAnswer):
-            answer = await line.send([head, body] if body else [head], timeout_s, may_repeat=method == "GET")
+        async with line.request(timeout_s, last_resort=last_resort), self._explained(address, OSError, BrokenAnswer):
+            may_repeat = method == "GET" or lane is Lane.READ
+            answer = await line.send([head, body] if body else [head], timeout_s, may_repeat=may_repeat)
             self._away_since_s.pop(address, None)
             self.answered_s[address] = time.monotonic()
             if answer.status >= 300:
@@ -234,6 +239,18 @@ class PeerClient:
             if answer.content_type == KEPT_ALIVE:
                 return _late_answer(answer.body, address)
             return answer.body
+
+    async def _require_return(self, address: str, *, probe: bool) -> None:
+        """Raise PeerUnreachable for a peer that is down, unless a ``probe`` finds that it has just returned.
+
+        The probe has a short time-out, so that a peer that hangs does not use up the long time-out of the request.
+        """
+        if not probe:
+            raise PeerUnreachable(f"{address} is down: {self._down[address]}", sent=False)
+        try:
+            await self.call(address, "GET", "/cluster/pulse", timeout_s=_PROBE_TIMEOUT_S, lane=Lane.CONTROL)
+        except DSDBError as error:
+            raise PeerUnreachable(f"{address} is down: {error.message}", sent=False) from error
 
     @contextlib.asynccontextmanager
     async def _explained(self, address: str, *further: type[Exception]) -> AsyncIterator[None]:
@@ -251,11 +268,20 @@ class PeerClient:
             refused = getattr(error, "errno", None) == errno.ECONNREFUSED
             raise PeerUnreachable(f"cannot reach {address}: {_reason(error)}", sent=False, refused=refused) from error
         except failures as error:
-            raise PeerUnreachable(f"no answer from {address}: {_reason(error)}", sent=True) from error
+            closed = isinstance(error, _CLOSED)
+            raise PeerUnreachable(f"no answer from {address}: {_reason(error)}", sent=True, closed=closed) from error
 
     @contextlib.asynccontextmanager
     async def stream(
-        self, address: str, method: str, path_qs: str, body: bytes = b"", *, timeout_s: float, piece_bytes: int
+        self,
+        address: str,
+        method: str,
+        path_qs: str,
+        body: bytes = b"",
+        *,
+        timeout_s: float,
+        piece_bytes: int,
+        last_resort: bool = False,
     ) -> AsyncIterator[Pieces]:
         """The body of a 2xx answer in pieces, as they come; about ``piece_bytes`` are read before they are taken.
 
@@ -264,13 +290,13 @@ class PeerClient:
         """
         address = self.current(address)
         if address in self._down:
-            raise PeerUnreachable(f"{address} is down: {self._down[address]}", sent=False)
+            await self._require_return(address, probe=last_resort)
         cluster, uuid = self._sender()
         headers = self._signed(method, path_qs, cluster, uuid, body)
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=limits.PEER_CONNECT_TIMEOUT_S, sock_read=timeout_s)
         connector = _NodeConnector(address, self.security)
         async with (
-            self._line(address, Lane.BULK).request(timeout_s),
+            self._line(address, Lane.BULK).request(timeout_s, last_resort=last_resort),
             self._explained(address),
             aiohttp.ClientSession(connector=connector, auto_decompress=False, read_bufsize=piece_bytes) as session,
             session.request(

@@ -202,7 +202,9 @@ class Restore:
                     continue
                 path = f"/internal/backup/compare/{shard.id}"
                 return _compared_decoder.decode(
-                    await self._node.peers.call(peer.tcp_addr, "POST", path, body, timeout_s=_TIMEOUT_S)
+                    await self._node.peers.call(
+                        peer.tcp_addr, "POST", path, body, timeout_s=_TIMEOUT_S, last_resort=True
+                    )
                 )
             except Unavailable as error:
                 reason = error.message

@@ -97,6 +97,7 @@ class BackupSource:
             f"/internal/files/{token}/{index}?offset={offset}",
             timeout_s=_TIMEOUT_S,
             piece_bytes=PIECE_BYTES,
+            last_resort=True,
         ) as pieces:
             yield pieces
 
@@ -109,7 +110,7 @@ class BackupSource:
         if owner == self._node.data_id:
             raw = await self.serve_digests(body)
         else:
-            raw = await self._node.peers.call(address, "POST", "/internal/backup/digests", body, timeout_s=_TIMEOUT_S)
+            raw = await self._post(address, "/internal/backup/digests", body)
         return decode_answer(raw, DigestsAnswer, address)
 
     async def serve_digests(self, body: bytes) -> bytes:
@@ -129,11 +130,15 @@ class BackupSource:
 
     # --- requests to the owners
 
+    async def _post(self, address: str, path: str, body: bytes) -> bytes:
+        """Send a request to an owner, even to one that failed recently: ``_in_order`` puts such owners last."""
+        return await self._node.peers.call(address, "POST", path, body, timeout_s=_TIMEOUT_S, last_resort=True)
+
     async def _complete(self, owner: int, shard_id: int) -> None:
         """Have an owner take the points that a majority of the owners has. Raises Unavailable."""
         body = encode(CompleteRequest(self._node.metadata.state.index, [shard_id]))
         address = self._peer(owner).tcp_addr
-        await self._node.peers.call(address, "POST", COMPLETE_PATH, body, timeout_s=_TIMEOUT_S)
+        await self._post(address, COMPLETE_PATH, body)
 
     async def _open_at(self, owner: int, shard_id: int, *, clean: bool) -> OpenedShard:
         """The shard at one owner, which is ``clean`` or not. Raises Unavailable.
@@ -144,7 +149,7 @@ class BackupSource:
         peer = self._peer(owner)
         for turn in range(_TRIES):
             body = encode(ListRequest(shard_id))
-            raw = await self._node.peers.call(peer.tcp_addr, "POST", "/internal/files", body, timeout_s=_TIMEOUT_S)
+            raw = await self._post(peer.tcp_addr, "/internal/files", body)
             listing = decode_answer(raw, Listing, peer.tcp_addr)
             after = await self.digests_at(owner, shard_id)
             if after.digests == before.digests or turn == _TRIES - 1:

@@ -94,12 +94,19 @@ class Puller:
         self._clock = clock
         self._rate = RateLimiter(0)
         self._pulled_cells = PulledCells()
+        self._last_resort = False
 
     def at_rate(self, rate: RateLimiter) -> Puller:
         """A puller like this one with a limit for the bytes of all pulls through it."""
         rated = copy.copy(self)
         rated._rate = rate
         return rated
+
+    def for_reads(self) -> Puller:
+        """Return a puller for a read that would otherwise fail: it also tries owners that failed recently."""
+        puller = copy.copy(self)
+        puller._last_resort = True
+        return puller
 
     async def pull(self, place: ShardPlace, from_node: int, part: Range, progress: RepairProgress) -> Pulled:
         """Pull all that ``from_node`` holds of a part of a shard into this node's replica.
@@ -144,7 +151,9 @@ class Puller:
             since=part.since,
             coordinator=part.coordinator,
         )
-        raw = await self._node.peers.call(peer, "POST", DIGESTS_PATH, encode(request), timeout_s=_TIMEOUT_S)
+        raw = await self._node.peers.call(
+            peer, "POST", DIGESTS_PATH, encode(request), timeout_s=_TIMEOUT_S, last_resort=self._last_resort
+        )
         return decode_answer(raw, DigestsAnswer, peer)
 
     async def _delete(self, place: ShardPlace, missing: Sequence[Tombstone], progress: RepairProgress) -> None:
@@ -222,7 +231,13 @@ class Puller:
             coordinator=part.coordinator,
         )
         stream = self._node.peers.stream(
-            peer, "POST", EXPORT_PATH, encode(request), timeout_s=_TIMEOUT_S, piece_bytes=_PIECE_BYTES
+            peer,
+            "POST",
+            EXPORT_PATH,
+            encode(request),
+            timeout_s=_TIMEOUT_S,
+            piece_bytes=_PIECE_BYTES,
+            last_resort=self._last_resort,
         )
         async with stream as pieces:
             async for body in frames(pieces, peer):

@@ -112,7 +112,7 @@ class AntiEntropy:
         self.counters = dict.fromkeys(
             ("compared", "different", "rows", "bytes", "deletions", "failed", "completed", "unequal"), 0
         )
-        fast, rated = (partial(self._pull, puller) for puller in (self.puller, self._rated_puller))
+        fast, rated = (partial(self._pull, puller) for puller in (self.puller.for_reads(), self._rated_puller))
         self.crashed_coordinators = CrashedCoordinators(node, detector, clock, rated, self.suspect)
         self.read_repair = ReadRepair(node, self.counters, fast, rated)
         self._lost_hints = LostHints(node, detector, handoff, self.read_repair)

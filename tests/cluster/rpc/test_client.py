@@ -62,6 +62,12 @@ def call(client: PeerClient, peer: Peer, path: str, timeout_s: float = DEADLINE_
     return client.call(peer.address, "POST", path, b"body", timeout_s=timeout_s)
 
 
+async def download(client: PeerClient, peer: Peer) -> bytes:
+    stream = client.stream(peer.address, "GET", BULK, timeout_s=DEADLINE_S, piece_bytes=1024, last_resort=True)
+    async with stream as pieces:
+        return b"".join([piece async for piece in pieces])
+
+
 async def until(condition: Callable[[], bool]) -> None:
     async with asyncio.timeout(DEADLINE_S):
         while not condition():
@@ -180,6 +186,59 @@ def test_a_peer_whose_reads_failed_is_asked_again_once_it_answers() -> None:
             assert not client.lately_away(peer.address), "else no read would ever find out"
             assert await call(client, peer, READ) == b"done"
             assert client.breaker_counts(peer.address) == (0, 1)
+
+    asyncio.run(scenario())
+
+
+def test_a_last_resort_is_sent_although_the_circuit_is_open() -> None:
+    async def scenario() -> None:
+        async with peer_and_client() as (peer, client):
+            peer.hanging |= {READ, BULK}
+            for path in (READ, BULK) * FAILURES_TO_OPEN:
+                with pytest.raises(PeerUnreachable, match="no answer"):
+                    await call(client, peer, path, timeout_s=0.05)
+            assert client.breaker_counts(peer.address) == (2, 2)
+            peer.hanging.clear()
+            assert await call(client, peer, READ) == b"done"
+            assert await download(client, peer) == b"done"
+            assert client.breaker_counts(peer.address) == (0, 2)
+
+    asyncio.run(scenario())
+
+
+def test_a_last_resort_reaches_a_peer_that_is_down_only_if_it_answers_a_probe() -> None:
+    async def scenario() -> None:
+        async with peer_and_client() as (peer, client):
+            client.set_down(peer.address, "it does not answer")
+            assert await client.call(peer.address, "POST", BULK, timeout_s=DEADLINE_S, last_resort=True) == b"done"
+            assert await download(client, peer) == b"done"
+            peer.hanging.add("/cluster/pulse")
+            with pytest.raises(PeerUnreachable, match="is down: no answer") as failed:
+                await download(client, peer)
+            assert not failed.value.sent
+            assert peer.asked[BULK] == 2
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("path", [WRITE, "/internal/delete", READ, BULK])
+def test_a_restart_of_the_peer_opens_no_circuit(path: str) -> None:
+    async def scenario() -> None:
+        port = free_port()
+        client = PeerClient(LinkSecurity(b"secret" * 6), lambda: ("cluster", "node"))
+
+        async def fail(reason: str) -> None:
+            for _ in range(FAILURES_TO_OPEN + 1):
+                with pytest.raises(PeerUnreachable, match=reason):
+                    await client.call(f"127.0.0.1:{port}", "POST", path, timeout_s=DEADLINE_S)
+
+        try:
+            async with await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", port):
+                await fail("no answer")
+            await fail("connection refused")
+            assert client.breaker_counts(f"127.0.0.1:{port}") == (0, 0)
+        finally:
+            await client.close()
 
     asyncio.run(scenario())
 
