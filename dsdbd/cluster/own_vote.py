@@ -107,9 +107,10 @@ class OwnVote:
         """
         async with self._changing:
             node = self._node
-            await self._store(tcp_addr=node.addresses.tcp, phase=Phase.JOINING, voters=voters)
-            joining = self._identity
-            node.identity = msgspec.structs.replace(joining, phase=Phase.MEMBER)
+            # The phase is ``joining`` on disk only: the running node remains a member and keeps serving requests.
+            node.identity = msgspec.structs.replace(self._identity, tcp_addr=node.addresses.tcp, voters=voters)
+            joining = msgspec.structs.replace(node.identity, phase=Phase.JOINING)
+            await asyncio.to_thread(save_identity, node.config.meta.dir, joining)
             await self._end_backend(node.metadata.backend)
             await self._start_raft()
             return joining

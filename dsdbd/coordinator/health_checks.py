@@ -105,7 +105,7 @@ class HealthChecks:
         node = self._node
         if not node.is_member:
             yield Check("membership", FAIL, f"not a member of a cluster yet: {node.progress.waiting}")
-        elif not node.metadata.has_leader():
+        if node.metadata.backend is not None and not node.metadata.has_leader():
             yield Check("leader", WARN if self._is_electing() else FAIL, self.no_leader())
         for problem in (*node.warnings, *readable_secret_warnings(node.config)):
             yield Check("configuration", WARN, problem)
@@ -158,8 +158,10 @@ class HealthChecks:
         """The sentence that says which meta nodes are missing."""
         raft = self._node.metadata.raft
         if raft is None:
-            return "no meta node answers; metadata cannot change, stored points are served"
+            return "no meta node answers with a leader; metadata cannot change, stored points are served"
         status = raft.status()
+        if not status.is_voter:
+            return f"this node has no vote, and no leader contacts it; the voters it knows: {', '.join(status.voters)}"
         missing = [peer.address for peer in status.peers if not peer.connected and peer.address in status.voters]
         have = len(status.voters) - len(missing)
         sentence = f"the meta nodes have no leader: {have} of {len(status.voters)} answer"
@@ -174,6 +176,9 @@ class HealthChecks:
             return node.progress.waiting
         if self._storage.waiting:
             return self._storage.waiting
+        if not node.metadata.state.index:
+            # Every request fails in this state (``MetadataCatchUp``), even if a leader is already known.
+            return "this node has no metadata yet" if node.metadata.has_leader() else "no leader is elected"
         if purpose == "write":
             if self._detector.leaderless_s() > 0 and not self._is_electing():
                 return self.no_leader() if node.metadata.leader() else "no leader is elected"

@@ -246,8 +246,12 @@ class Daemon:
 
     def servers(self) -> dict[str, list[list[Any]]]:
         """Rows of SHOW SERVERS by series name."""
-        result = self.query("SHOW SERVERS")["results"][0]
-        return {series["name"]: series.get("values", []) for series in result["series"]}
+        document = self.query("SHOW SERVERS")
+        try:
+            return {series["name"]: series.get("values", []) for series in document["results"][0]["series"]}
+        except KeyError as error:
+            error.add_note(f"SHOW SERVERS at {self.address} returned {document}")
+            raise
 
     def status(self) -> Any:
         """GET /cluster/status."""

@@ -17,7 +17,7 @@ from dsdbd.meta.identity import Identity, Phase, load_identity, save_identity
 from dsdbd.meta.raft.log.journal import Journal
 from dsdbd.meta.raft.log.offline import read_stored, rename_voter
 from dsdbd.system.tls.link_security import LinkSecurity
-from tests.live.daemons import free_port, wait_until
+from tests.live.daemons import START_TIMEOUT_S, free_port, wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -162,6 +162,26 @@ def test_each_of_two_votes_moves(cluster: Cluster) -> None:
     assert other.write("m v=2 2", db="d", consistency="all").status == 204
     assert len(first.rows("SELECT v FROM m", db="d")) == 2
     assert [row[0] for row in first.servers()["data_nodes"]] == numbers
+
+
+@pytest.mark.slow
+def test_a_node_remains_a_member_while_its_vote_moves(cluster: Cluster) -> None:
+    nodes = cluster.grow(3)
+    for daemon in nodes:
+        daemon.kill()
+    moved = nodes[0]
+    moved.http_port, moved.meta_port = free_port(), free_port()
+    moved.start(wait=False)
+    wait_until(lambda: moved.log.count('"ready"') == 2, "the node has restarted", START_TIMEOUT_S)
+    # The vote cannot move before the other nodes run, so the probes below span the whole change.
+    for daemon in nodes[1:]:
+        daemon.start(wait=False)
+
+    def has_moved() -> bool:
+        assert "membership" not in [check["name"] for check in moved.get("/health").json["checks"]]
+        return "node address changed" in moved.log
+
+    wait_until(has_moved, "the vote has moved", START_TIMEOUT_S, pause_s=0)
 
 
 @pytest.mark.slow
