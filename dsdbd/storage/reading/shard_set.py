@@ -160,10 +160,11 @@ class ShardSet:
 
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
         """Series that match the predicate and have a row; none for an unknown measurement."""
+        live = self._live_series(measurement)  # first, because it opens the shards
         known = self.spans[0].shard.state.catalog.find(measurement)
         if known is None:
             return SeriesSet.of(measurement, [])
-        index, live = known.index, self._live_series(measurement)
+        index = known.index
         if predicate == EVERY_SERIES:
             return index.subset(measurement, np.flatnonzero(live))
         numbers = index.select(predicate)
@@ -286,8 +287,13 @@ class ShardSet:
         if known is None:
             return
         left = list(self.spans)
-        found = np.zeros(len(known), np.int64)
+        # The catalog must know the series that only older shards have, or the scan would stop without them.
+        for span in left:
+            if span.shard.state.has_unnumbered_series(request.measurement):
+                check_may_read()
+                span.shard.state.number_series(request.measurement)
         wanted = np.arange(len(known)) if request.predicate == EVERY_SERIES else known.index.select(request.predicate)
+        found = np.zeros(len(known), np.int64)
         step = 1
         while left:
             # Those of one shard group have the same times.

@@ -385,6 +385,11 @@ class ShardState:
         segment.close()
         self.directory.quarantine(segment.path, error)
 
+    def has_unnumbered_series(self, name: str) -> bool:
+        """Return whether a measurement has segments whose series are not in the index yet."""
+        measurement = self.made.get(name)
+        return measurement is not None and any(segment.run_series is None for segment in tuple(measurement.segments))
+
     def number_series(self, name: str) -> None:
         """Add the series of newly opened segments to the index, which reads their tag columns once. Raises OSError."""
         self.load()

@@ -14,13 +14,17 @@ from dsdbd.model.columns import Batch
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import EVERY_SERIES, TagEquals
 from dsdbd.model.scan import Edge, ManyRequest
-from dsdbd.storage import ShardKey, ShardSet, ShardSpan, Store
+from dsdbd.storage import Shard, ShardKey, ShardSet, ShardSpan, Store, StoreSettings
 from dsdbd.storage.blocks.tombstone import Tombstone
+from dsdbd.storage.catalog.series_catalog import SeriesCatalog
+from dsdbd.storage.segment.column_cache import ColumnCache
+from dsdbd.storage.shard.directory import ShardResources
 from tests.storage.storage_model import (
     KEY,
     Model,
     Row,
     as_points,
+    make_batch,
     make_points,
     open_store,
     put,
@@ -235,3 +239,29 @@ def test_a_catalog_of_many_series_takes_no_further_shards(store: Store, monkeypa
     assert [catalogs.index(one) for one in catalogs] == [0, 0, 2, 2, 4, 4, 6]
     spans = [ShardSpan(one) for one in store.shards()]
     assert sum(len(scan(one)) for one in ShardSet.group(spans, store.measurement_cache)) == 2 * SHARDS
+
+
+@pytest.mark.parametrize("read", ["newest rows", "series"])
+def test_first_read_after_a_restart_finds_series_that_only_old_shards_have(tmp_path: Path, read: str) -> None:
+    """The series of a segment are indexed by the first scan that reads it, or later in the background."""
+    shards = [make_shard_at(tmp_path, number, SeriesCatalog()) for number in range(1, 6)]
+    for shard in shards:
+        host = "retired" if shard.shard_id == 1 else "active"
+        shard.load()
+        batch = make_batch(1, [(host, shard.shard_id * WIDTH, {"f": 1.0})])
+        shard.check_types(batch)
+        shard.insert(batch, 0, 0.0)
+        shard.flush()
+    catalog = SeriesCatalog()
+    spans = [ShardSpan(make_shard_at(tmp_path, at, catalog), at * WIDTH, (at + 1) * WIDTH) for at in range(1, 6)]
+    if read == "series":
+        found = set(ShardSet(spans).series("m", EVERY_SERIES).parsed())
+    else:
+        found = {row[0] for row in scan(ShardSet(spans), edge=Edge(1, newest=True))}
+    assert found == {series_of("retired"), series_of("active")}
+
+
+def make_shard_at(home: Path, shard_id: int, catalog: SeriesCatalog) -> Shard:
+    """Open a shard without a store, and so without its background warm-up."""
+    resources = ShardResources(StoreSettings(), ColumnCache(1 << 20), pytest.fail)
+    return Shard(key_of(shard_id), home / str(shard_id), resources, catalog=catalog)
