@@ -157,6 +157,9 @@ MAX_SELECT_FIELDS = 5_000
 MAX_WILDCARD_TAGS = 3_000
 """Tag keys that wildcards of one SELECT cover: each has a value for every series, so that the answer for as many series
 takes seconds and half a gigabyte."""
+MAX_TYPE_COMBINATIONS = 32
+"""Combinations of field types among the measurements of one SELECT: each is read separately and buffers a part of the
+result."""
 MAX_REGEX_CHARS = 65_536
 """Length of a regular expression: dashboards make alternatives of all values of a tag."""
 MAX_REGEX_REPETITIONS = 1_000

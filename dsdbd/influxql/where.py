@@ -340,7 +340,9 @@ def _time_value(value: Expr, now_ns: int | None, zone: tzinfo | None) -> int:
         case NumberLiteral(number):
             time_ns = int(number)
             if not _MIN_INT64 <= time_ns <= _MAX_INT64:
-                raise RequestError(f"time {to_text(reduced)} does not fit into int64 nanoseconds")
+                raise RequestError(
+                    f"time {to_text(reduced)} is out of range: timestamps must be between the years 1677 and 2262"
+                )
         case _:
             raise RequestError(f"time cannot be compared with {to_text(value)}: {_advice(value)}")
     return time_ns

@@ -5,7 +5,8 @@ encoding:
 
 - ``qualify_sources`` fills in databases and retention policies, ``sources_of`` lists the measurements that are read.
 - One owner of each shard answers with ``shard_schema``; ``merge_schemas`` joins the answers.
-- ``plan_select`` plans the statement, ``plan_nested`` one with subqueries. ``paginate`` splits a plan with a large
+- ``plan_by_types`` plans the statement, once for each class of measurements with compatible field types.
+  ``plan_select`` builds a single plan for a statement without subqueries. ``paginate`` splits a plan with a large
   answer into smaller ones, whose answers follow each other.
 - ``run_partial`` runs a plan on shards, near the data. ``merge`` merges the partial results, ``finish`` computes the
   final rows.
@@ -47,11 +48,12 @@ from dsdbd.query.output.thinning import SeriesThinner
 from dsdbd.query.paging.pager import paginate
 from dsdbd.query.paging.row_slices import RowSlices
 from dsdbd.query.paging.steps import Emit, Fetch, Steps
+from dsdbd.query.plan.by_types import TypedPlans, plan_by_types
 from dsdbd.query.plan.deletion import MAX_NS, MIN_NS, Deletion, ValueDeletion, depends_on_fields, plan_deletions
 from dsdbd.query.plan.planner import plan_select
 from dsdbd.query.plan.prepared import PreparedPlan, prepare
 from dsdbd.query.plan.sources import divide_by_types, qualify_sources, select_measurements, sources_of
-from dsdbd.query.plan.subqueries import NestedPlan, has_subqueries, plan_nested
+from dsdbd.query.plan.subqueries import NestedPlan, has_subqueries
 from dsdbd.query.plan.subquery_scope import read_range, subquery_source
 from dsdbd.query.schema import MeasurementSchema, decode_schema, encode_schema, merge_schemas, shard_schema
 from dsdbd.query.shard_reader import ShardReader
@@ -94,6 +96,7 @@ __all__ = [
     "StatementResult",
     "Steps",
     "TooManyRows",
+    "TypedPlans",
     "ValueDeletion",
     "add_listing",
     "decode_batches",
@@ -116,8 +119,8 @@ __all__ = [
     "merge_schemas",
     "new_listing",
     "paginate",
+    "plan_by_types",
     "plan_deletions",
-    "plan_nested",
     "plan_select",
     "points_of_series",
     "prepare",

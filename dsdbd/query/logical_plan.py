@@ -116,7 +116,8 @@ class CallPlan(msgspec.Struct, array_like=True, frozen=True):
     number of ``percentile``, the number of points of ``top``, ``bottom`` and ``sample``, or the unit of ``integral``.
     ``apart`` lists tags: ``top`` and ``bottom`` return one point for each combination of their values. ``seed`` seeds a
     sample. ``lead``: number of buckets before the time range that the transformations need for their first value; -1 in
-    plans of earlier versions, which count one for each transformation.
+    plans of earlier versions, which count one for each transformation. ``any_type``: ``count`` also includes the values
+    that do not convert to the type of ``ref``.
     """
 
     function: str
@@ -126,6 +127,7 @@ class CallPlan(msgspec.Struct, array_like=True, frozen=True):
     apart: list[str] = []
     seed: int = 0
     lead: int = -1
+    any_type: bool = False
 
     @property
     def lead_buckets(self) -> int:

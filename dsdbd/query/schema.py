@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TypeAlias
+from types import MappingProxyType
+from typing import Final, TypeAlias
 
 import msgspec
 import pyarrow as pa
@@ -19,6 +20,8 @@ from dsdbd.query.shard_reader import JoiningReader, ShardReader
 
 _MAX_EXTENTS = 256
 _FEW_NAMES = 64
+_NUMBERS: Final = frozenset({FieldType.FLOAT, FieldType.INTEGER})
+_NOT_MIXED: Final[Mapping[str, frozenset[FieldType]]] = MappingProxyType({})
 
 
 class SubqueryColumns(msgspec.Struct, frozen=True):
@@ -40,29 +43,51 @@ class MeasurementSchema(msgspec.Struct, frozen=True):
     """Fields and tag keys of one measurement; ``extents`` estimate the number of rows and the times of its shards.
 
     ``subquery`` is set for the output of a subquery, which has the name of the measurement it reads.
+    ``mixed_fields``: all types of each field whose values do not all convert to its type in ``fields``.
     """
 
     fields: Mapping[str, FieldType]
     tags: frozenset[str]
     extents: tuple[Extent, ...] = ()
     subquery: SubqueryColumns | None = None
+    mixed_fields: Mapping[str, frozenset[FieldType]] = _NOT_MIXED
 
 
 Schemas: TypeAlias = Mapping[tuple[str, str], Mapping[str, MeasurementSchema]]
 """Schemas by (database, retention policy) and measurement."""
 
 
+def identity_of(schema: MeasurementSchema) -> tuple[int, int, int, int]:
+    """Return a key that is equal for schemas that share their fields and tags, regardless of their extents."""
+    return id(schema.fields), id(schema.tags), id(schema.subquery), id(schema.mixed_fields)
+
+
+def mixed_fields_of(summary: MeasurementSummary) -> Mapping[str, frozenset[FieldType]]:
+    """Return all types of each field whose values do not all convert to one type."""
+    if not summary.changed:
+        return _NOT_MIXED
+    types = {name: frozenset(by_key.values()) for name, by_key in summary.changed.items()}
+    return {name: kinds for name, kinds in types.items() if len(kinds) > 1 and kinds != _NUMBERS}
+
+
 def merge_schema(first: MeasurementSchema, second: MeasurementSchema) -> MeasurementSchema:
     """Union of two schemas."""
     if (first.subquery is None) is not (second.subquery is None):
         first, second = _as_stored(first), _as_stored(second)
-    fields = dict(first.fields)
+    fields, mixed = dict(first.fields), {**first.mixed_fields}
+    for name, kinds in second.mixed_fields.items():
+        mixed[name] = kinds.union(mixed.get(name, ()))
     for name, field_type in second.fields.items():
-        fields[name] = wider_type(fields[name], field_type) if name in fields else field_type
+        known = fields.setdefault(name, field_type)
+        if known is not field_type:
+            fields[name] = wider_type(known, field_type)
+            if name in mixed or {known, field_type} != _NUMBERS:
+                mixed[name] = frozenset({known, field_type, *mixed.get(name, ())})
     derived = None
     if first.subquery is not None and second.subquery is not None:
         derived = _merge_subquery_columns(first, first.subquery, second, second.subquery)
-    return MeasurementSchema(fields, first.tags | second.tags, _merge_extents(first.extents + second.extents), derived)
+    extents = _merge_extents(first.extents + second.extents)
+    return MeasurementSchema(fields, first.tags | second.tags, extents, derived, mixed or _NOT_MIXED)
 
 
 def _as_stored(schema: MeasurementSchema) -> MeasurementSchema:
@@ -71,7 +96,7 @@ def _as_stored(schema: MeasurementSchema) -> MeasurementSchema:
         return schema
     labels = schema.subquery.tags
     fields = {name: kind for name, kind in schema.fields.items() if name not in labels}
-    return MeasurementSchema(fields, schema.tags | labels, schema.extents)
+    return MeasurementSchema(fields, schema.tags | labels, schema.extents, None, schema.mixed_fields)
 
 
 def _merge_subquery_columns(
@@ -128,7 +153,9 @@ def shard_schema(
     for reader in readers:
         for name, found in _summaries(reader, _names(reader, wanted)):
             if found.fields:
-                schema = MeasurementSchema(found.fields, frozenset(found.tags), found.extents)
+                schema = MeasurementSchema(
+                    found.fields, frozenset(found.tags), found.extents, None, mixed_fields_of(found)
+                )
                 schemas[name] = merge_schema(schemas[name], schema) if name in schemas else schema
     return schemas
 
@@ -164,23 +191,34 @@ class _Wire(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
     extents: list[tuple[int, int, int]] = []
 
 
-def encode_schema(schema: Mapping[str, MeasurementSchema]) -> bytes:
-    """Encode schemas as MessagePack."""
-    return msgspec.msgpack.encode(
-        {
-            name: _Wire(dict(s.fields), sorted(s.tags), [(one.rows, one.min_ns, one.max_ns) for one in s.extents])
-            for name, s in schema.items()
-        }
-    )
+class _WireWithTypes(_Wire, array_like=True, forbid_unknown_fields=True):
+    mixed_fields: dict[str, frozenset[FieldType]] = {}
+
+
+def encode_schema(schema: Mapping[str, MeasurementSchema], *, with_mixed_fields: bool = True) -> bytes:
+    """Encode schemas as MessagePack. Versions before 0.3.0 cannot decode them ``with_mixed_fields``."""
+
+    def wire(one: MeasurementSchema) -> _Wire:
+        parts = dict(one.fields), sorted(one.tags), [(part.rows, part.min_ns, part.max_ns) for part in one.extents]
+        return (
+            _WireWithTypes(*parts, dict(one.mixed_fields)) if with_mixed_fields and one.mixed_fields else _Wire(*parts)
+        )
+
+    return msgspec.msgpack.encode({name: wire(one) for name, one in schema.items()})
 
 
 def decode_schema(data: bytes) -> dict[str, MeasurementSchema]:
     """Decode schemas from MessagePack; raises CorruptData."""
     try:
-        wires = decode_msgpack(data, dict[str, _Wire])
+        wires = decode_msgpack(data, dict[str, _WireWithTypes])
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise CorruptData(f"measurement schema of {len(data)} bytes cannot be decoded: {error}") from error
     return {
-        name: MeasurementSchema(wire.fields, frozenset(wire.tags), tuple(Extent(*one) for one in wire.extents))
+        name: MeasurementSchema(
+            wire.fields,
+            frozenset(wire.tags),
+            tuple(Extent(*one) for one in wire.extents),
+            mixed_fields=wire.mixed_fields or _NOT_MIXED,
+        )
         for name, wire in wires.items()
     }

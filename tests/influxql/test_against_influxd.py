@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.reference.servers.influxd import Influxd, influxd, needs_influxd
+from tests.reference.servers.wording import same_error
 
 DATA = Path(__file__).parent / "data"
 BAD = [json.loads(line) for line in (DATA / "bad.jsonl").read_text().splitlines()]
@@ -63,7 +64,7 @@ def test_errors_are_the_same(server: Influxd) -> None:
         for own, theirs in OWN_WORDS:
             ours = ours.replace(own, theirs) if "expected CONTINUOUS" in ours else ours
         answer = server.query(case["query"], db="d").json.get("error")
-        if answer != ours:
+        if not same_error(ours, answer):
             differences.append((case["query"], answer, ours))
     assert differences == []
 

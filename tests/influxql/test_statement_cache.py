@@ -48,7 +48,7 @@ def test_bound_parameters_are_part_of_the_cache_key() -> None:
     assert parse(text, long) is not parse(text, long)
     with pytest.raises(QueryParseError, match="missing parameter: x"):
         parse(text)
-    with pytest.raises(QueryParseError, match="unable to bind parameter with type list"):
+    with pytest.raises(QueryParseError, match="it is an array"):
         parse(text, {"x": []})
 
 

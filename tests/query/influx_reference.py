@@ -11,6 +11,7 @@ from pathlib import Path
 from tests.helpers.line_text import escape, field_text
 from tests.query.query_engine import Row
 from tests.reference.servers.influxd import Influxd, influxd
+from tests.reference.servers.wording import with_their_errors
 
 
 def line_of(row: Row) -> str:
@@ -42,4 +43,4 @@ def same(ours: object, theirs: object) -> bool:
 
 
 def same_json(ours: str, theirs: str) -> bool:
-    return ours == theirs or same(json.loads(ours), json.loads(theirs))
+    return ours == theirs or same(with_their_errors(json.loads(ours), json.loads(theirs)), json.loads(theirs))

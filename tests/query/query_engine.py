@@ -22,23 +22,18 @@ from dsdbd.query import (
     SeriesRows,
     ShardReader,
     StatementResult,
-    decode_plan,
     decode_schema,
-    encode_plan,
     encode_results_json,
     encode_schema,
-    finish,
-    has_subqueries,
-    merge,
     merge_schemas,
-    plan_select,
+    plan_by_types,
     qualify_sources,
     shard_schema,
     show_finish,
     show_partial,
 )
 from dsdbd.query.tables.series_rows import iterate_series
-from tests.query.subquery_engine import partials, run_nested
+from tests.query.subquery_engine import blocks_of
 
 Value = float | int | str | bool
 DTYPES = {FieldType.FLOAT: np.float64, FieldType.INTEGER: np.int64, FieldType.BOOLEAN: np.bool_}
@@ -162,10 +157,9 @@ def run_statement(statement: Statement, nodes: Sequence[Sequence[ShardReader]], 
     select = qualify_sources(statement, "d", lambda _: "autogen")
     schema = merge_schemas([decode_schema(encode_schema(shard_schema(shards))) for shards in nodes])
     schemas = {("d", "autogen"): schema}
-    if has_subqueries(select):
-        return [rows for block in run_nested(select, schemas, nodes, now_ns) for rows in block]
-    plan = decode_plan(encode_plan(plan_select(select, schemas, now_ns)))
-    return [rows for block in finish(plan, merge(plan, partials(plan, nodes))) for rows in block]
+    plans = plan_by_types(select, schemas, now_ns).plans
+    found = [rows for nested in plans for block in blocks_of(nested, nodes) for rows in block]
+    return found if len(plans) == 1 else sorted(found, key=lambda rows: rows.name, reverse=not select.ascending)
 
 
 def json_answer(text: str, nodes: Sequence[Sequence[ShardReader]], now_ns: int) -> str:

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 
-from dsdbd.influxql.ast import Select
 from dsdbd.query import (
-    MeasurementSchema,
     NestedPlan,
     PartialCollector,
     PartialResult,
@@ -18,7 +16,6 @@ from dsdbd.query import (
     encode_partial,
     encode_plan,
     finish,
-    plan_nested,
     row_ranges,
     run_partial,
     subquery_shards,
@@ -27,16 +24,6 @@ from dsdbd.query import (
 
 PIECE_ROWS = 3
 """Answers of subqueries are read in pieces of so few rows, so that every query has several."""
-
-
-def run_nested(
-    select: Select,
-    schemas: Mapping[tuple[str, str], Mapping[str, MeasurementSchema]],
-    nodes: Sequence[Sequence[ShardReader]],
-    now_ns: int,
-) -> list[SeriesBlock]:
-    """Blocks of the answer of a statement with qualified sources."""
-    return blocks_of(plan_nested(select, schemas, now_ns), nodes)
 
 
 def blocks_of(nested: NestedPlan, nodes: Sequence[Sequence[ShardReader]]) -> list[SeriesBlock]:

@@ -82,14 +82,17 @@ async def explain(
         cancelled.observer = timer
     schemas = await reads.schemas(statement, now_ns, cancelled)
     schemas_s = clock.monotonic_s()
-    nested = await cancelled.guard(reads.work(query.plan_nested, statement, schemas, now_ns))
+    plans, _ = await cancelled.guard(reads.work(query.plan_by_types, statement, schemas, now_ns))
     planned_s = clock.monotonic_s()
-    shards = {source: _shard_lines(node, reads, nested, source) for source in _sources(nested)}
+    plan_lines: list[str] = []
+    for nested in plans:
+        shards = {source: _shard_lines(node, reads, nested, source) for source in _sources(nested)}
+        plan_lines += query.explain_plan(nested, schemas, shards)
     lines = [to_text(statement)]
     if not analyze:
-        lines += ["  " + line for line in query.explain_plan(nested, schemas, shards)]
+        lines += ["  " + line for line in plan_lines]
         return _text_rows("QUERY PLAN", lines)
-    series, rows, parts = await _run(reads, nested, schemas, cancelled)
+    series, rows, parts = await _run(reads, plans, schemas, cancelled)
     ended_s = clock.monotonic_s()
     lines += [
         f"  total: {_milliseconds(ended_s - started_s)}",
@@ -102,20 +105,21 @@ async def explain(
         f"  {_request_text(node, owner, kind, requests)}" for (owner, kind), requests in sorted(timer.requests.items())
     ]
     lines.append("  plan")
-    lines += ["    " + line for line in query.explain_plan(nested, schemas, shards)]
+    lines += ["    " + line for line in plan_lines]
     return _text_rows("EXPLAIN ANALYZE", lines)
 
 
 async def _run(
-    reads: SelectExecutor, nested: NestedPlan, schemas: Schemas, cancelled: Cancellation
+    reads: SelectExecutor, plans: Sequence[NestedPlan], schemas: Schemas, cancelled: Cancellation
 ) -> tuple[int, int, int]:
     """Read a whole answer and throw it away; returns how many series, rows and parts it had."""
     series = rows = parts = 0
-    async with contextlib.aclosing(nested_reads.parts(reads, nested, schemas, cancelled)) as found:
-        async for part in found:
-            parts += 1
-            rows += len(part)
-            series += sum(len(block.starts) for block in part.series if isinstance(block, SeriesBlock)) - part.continues
+    for nested in plans:
+        async with contextlib.aclosing(nested_reads.parts(reads, nested, schemas, cancelled)) as found:
+            async for part in found:
+                parts += 1
+                rows += len(part)
+                series += sum(len(one.starts) for one in part.series if isinstance(one, SeriesBlock)) - part.continues
     return series, rows, parts
 
 

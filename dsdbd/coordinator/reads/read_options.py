@@ -55,10 +55,13 @@ class ReadOptions(msgspec.Struct):
     """Whether the client has the begin of the answer, with the missing shards: no more may be left out."""
     complete: dict[tuple[int, int], frozenset[str] | None] = msgspec.field(default_factory=dict)
     """Measurements of which an owner has a quorum's rows of a shard, None for all, by (owner, shard id)."""
+    warning: str = ""
+    """Describes the values that the statement omits because of their type; empty if there are none."""
 
     def begin_statement(self) -> None:
         """Reset the notes for the next statement, which reads other shards and times."""
         self.missing = {}
+        self.warning = ""
         self.complete = {}
         self.answer_begun = False
 
@@ -87,9 +90,9 @@ class ReadOptions(msgspec.Struct):
             self.complete[owner, shard_id] = None if whole else (known or frozenset()) | (measurements or frozenset())
 
     def message(self) -> str:
-        """The message that names the missing shards; empty where none is missing."""
+        """Return the warning about missing shards and omitted values; empty if the result is complete."""
         if not self.missing:
-            return ""
+            return self.warning
         named = ", ".join(map(str, sorted(self.missing)[:_MOST_NAMED]))
         more = len(self.missing) - _MOST_NAMED
         reason = next(iter(self.missing.values()))
@@ -97,4 +100,5 @@ class ReadOptions(msgspec.Struct):
             f"partial result: {len(self.missing)} shards could not be read: {named}"
             + (f" and {more} more" if more > 0 else "")
             + f" ({reason})"
+            + (f"; {self.warning}" if self.warning else "")
         )

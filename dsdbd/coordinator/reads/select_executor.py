@@ -14,11 +14,12 @@ from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.rpc.message_codec import decode_request
 from dsdbd.coordinator.reads import subqueries
 from dsdbd.coordinator.reads.cancellation import Cancellation
+from dsdbd.coordinator.reads.interleaving import interleave
 from dsdbd.coordinator.reads.local.executor import LocalExecutor
 from dsdbd.coordinator.reads.local.kept_listings import KeptListings
 from dsdbd.coordinator.reads.local.prepared_queries import PreparedQueries
 from dsdbd.coordinator.reads.local.shards import LocalShards
-from dsdbd.coordinator.reads.local.statements import LocalStatements, StartedSelect, checked, finished
+from dsdbd.coordinator.reads.local.statements import LocalStatements, PlannedSelect, StartedSelect, checked, finished
 from dsdbd.coordinator.reads.pushdown import Pushdown
 from dsdbd.coordinator.reads.queried_shards import requested_shards, schema_requests, shards_between, time_range
 from dsdbd.coordinator.reads.query_threads import QueryThreads
@@ -70,11 +71,8 @@ class SelectExecutor:
         While one part is used the next is read, and not more, so that nothing piles up for a slow client. Close the
         generator when it is not used to its end. Both raise RequestError, NotFound, ShardUnavailable, QueryCancelled.
         """
-        if query.has_subqueries(statement):
-            most = self._node.config.cluster.max_select_buckets
-            return await subqueries.answer(self, statement, now_ns, cancelled, most)
-        started = None
-        if cancelled.options.level is ReadLevel.ONE:
+        started: StartedSelect | PlannedSelect | None = None
+        if cancelled.options.level is ReadLevel.ONE and not query.has_subqueries(statement):
             requests = schema_requests(self._node.metadata.state, statement, now_ns)
             places = [place for _, _, shards in requests for place in shards]
             if self._health.are_read_locally(places):
@@ -85,9 +83,18 @@ class SelectExecutor:
                     return _single_part(result)
         if started is None:
             schemas = await self.schemas(statement, now_ns, cancelled)
-            plan = await cancelled.guard(self.work(self._local.plan, statement, schemas, now_ns))
-            return await self.run(query.paginate(plan, schemas), cancelled)
-        return self._stream(started, cancelled)
+            started = await cancelled.guard(self.work(self._local.plan, statement, schemas, now_ns))
+        if isinstance(started, StartedSelect):
+            return self._stream(started, cancelled)
+        plans, warning = started.typed
+        cancelled.options.warning = cancelled.options.warning or warning
+        results = []
+        for nested in plans:
+            if nested.inner:
+                results.append(subqueries.parts(self, nested, started.schemas, cancelled))
+            else:
+                results.append(await self.run(query.paginate(nested.plan, started.schemas), cancelled))
+        return results[0] if len(results) == 1 else interleave(results, ascending=statement.ascending)
 
     async def run(self, steps: Steps, cancelled: Cancellation) -> AsyncGenerator[AnswerPart, None]:
         """The parts of the answer that the steps of a plan give, as ``select`` gives them."""

@@ -12,28 +12,13 @@ from typing import TYPE_CHECKING
 from dsdbd import query
 from dsdbd.limits import SLICE_ROWS
 from dsdbd.query import AnswerPart, NestedPlan, PartialCollector, SeriesBlock
-from dsdbd.query.select_limits import limit_buckets
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Sequence
 
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
-    from dsdbd.influxql import ast
     from dsdbd.query.schema import Schemas
-
-
-async def answer(
-    reads: SelectExecutor, statement: ast.Select, now_ns: int, cancelled: Cancellation, most_buckets: int
-) -> AsyncGenerator[AnswerPart, None]:
-    """The answer of a SELECT with subqueries; arguments and errors are those of ``SelectExecutor.select``.
-
-    ``most_buckets``: of GROUP BY time in the outermost statement, 0 for any number.
-    """
-    schemas = await reads.schemas(statement, now_ns, cancelled)
-    nested = await cancelled.guard(reads.work(query.plan_nested, statement, schemas, now_ns))
-    limit_buckets(nested.plan, most_buckets)
-    return parts(reads, nested, schemas, cancelled)
 
 
 async def parts(

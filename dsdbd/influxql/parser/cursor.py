@@ -213,20 +213,16 @@ class Cursor:
     def replication(self) -> int:
         """A replication factor, 1 to 2³¹-1."""
         token = self._integer_token()
-        if len(token.text) > 19 or int(token.text) > _MAX_INT64:
-            raise self.error_at(f'strconv.Atoi: parsing "{token.text}": value out of range', token.at)
-        value = int(token.text)
-        if not 1 <= value <= _MAX_INT32:
+        if len(token.text) > 19 or not 1 <= int(token.text) <= _MAX_INT32:
+            value = token.text.lstrip("0") or "0"
             raise self.error_at(f"invalid value {value}: must be 1 <= n <= {_MAX_INT32}", token.at)
-        return value
+        return int(token.text)
 
     def unsigned(self) -> int:
         """An id within uint64."""
         token = self._integer_token()
-        if token.text.startswith("-"):
-            raise self.error_at(f'strconv.ParseUint: parsing "{token.text}": invalid syntax', token.at)
-        if len(token.text) > 20 or int(token.text) > _MAX_UINT64:
-            raise self.error_at(f'strconv.ParseUint: parsing "{token.text}": value out of range', token.at)
+        if token.text.startswith("-") or len(token.text) > 20 or int(token.text) > _MAX_UINT64:
+            raise self.error_at(f"invalid value {token.text}: must be 0 <= n <= {_MAX_UINT64}", token.at)
         return int(token.text)
 
     def count(self, clause: str) -> int:
@@ -286,10 +282,10 @@ class Cursor:
         name = token.text[1:]
         if name not in self._params:
             return token
-        kind, text = self._bind_value(self._params[name])
+        kind, text = self._bind_value(name, self._params[name])
         return token._replace(kind=kind, text=text, quoted=True)
 
-    def _bind_value(self, value: object) -> tuple[str, str]:
+    def _bind_value(self, name: str, value: object) -> tuple[str, str]:
         if isinstance(value, bool):
             return ("TRUE" if value else "FALSE"), ""
         if isinstance(value, str):
@@ -300,10 +296,12 @@ class Cursor:
             return "NUMBER", repr(value)
         if isinstance(value, Mapping) and len(value) == 1:
             ((key, inner),) = value.items()
-            return self._bind_typed(str(key), inner)
-        raise self.error(f"unable to bind parameter with type {type(value).__name__}")
+            return self._bind_typed(name, str(key), inner)
+        raise self.error(
+            f"unable to bind parameter ${name}: it is {_json_type(value)}; use a string, number or boolean"
+        )
 
-    def _bind_typed(self, key: str, value: object) -> tuple[str, str]:
+    def _bind_typed(self, name: str, key: str, value: object) -> tuple[str, str]:
         if isinstance(value, str):
             kinds = {"ident": "IDENT", "identifier": "IDENT", "regex": "REGEX", "string": "STRING"}
             if key in kinds:
@@ -315,4 +313,18 @@ class Cursor:
                 return "INTEGER", str(int(value))
             if key in {"float", "number"} and math.isfinite(value):
                 return "NUMBER", repr(float(value))
-        raise self.error(f"unable to bind parameter as {key} with type {type(value).__name__}")
+        raise self.error(f"unable to bind parameter ${name} as {key}: it is {_json_type(value)}")
+
+
+def _json_type(value: object) -> str:
+    """Describe the type of a bound parameter in the terms of JSON."""
+    match value:
+        case None:
+            return "null"
+        case bool():
+            return "a boolean"
+        case str():
+            return "a string"
+        case int() | float():
+            return f"the number {value}"
+    return "an object" if isinstance(value, Mapping) else "an array"

@@ -335,7 +335,7 @@ def _signed(cursor: Cursor) -> Expr:
             # -2⁶³ fits into int64, 2⁶³ does not.
             if value == _MAX_INT64 + 1:
                 return IntegerLiteral(-value)
-            raise cursor.error(f"constant -{value} underflows int64")
+            raise cursor.error(f"constant -{value} is below the minimum integer, {-_MAX_INT64 - 1}")
         case UnsignedLiteral():
             return operand
         case _:

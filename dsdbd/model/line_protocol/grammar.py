@@ -201,9 +201,7 @@ def _number(token: str) -> float | int:
         digits = token[:-1]
         # The length is checked first: Python refuses to convert texts of thousands of digits.
         if len(digits.lstrip("-0")) > 19 or not -(1 << 63) <= int(digits) < 1 << 63:
-            raise LineProblem(
-                f'unable to parse integer {digits}: strconv.ParseInt: parsing "{digits}": value out of range'
-            )
+            raise LineProblem(f"unable to parse integer {digits}: value out of range")
         return int(digits)
     if _FLOAT.fullmatch(token):
         number = float(token)
@@ -226,9 +224,9 @@ def _scan_time(line: str, start: int) -> int | None:
     if not text:
         return None
     if text == "-":
-        raise LineProblem('strconv.ParseInt: parsing "-": invalid syntax')
+        raise LineProblem("bad timestamp")
     if len(text.lstrip("-0")) > 19 or not -(1 << 63) <= int(text) < 1 << 63:
-        raise LineProblem(f'strconv.ParseInt: parsing "{text}": value out of range')
+        raise LineProblem(f"bad timestamp {text}: value out of range")
     if line[end:].strip(" "):
         raise LineProblem("point is invalid")
     return int(text)

@@ -46,7 +46,7 @@ def aggregate_rows(
     tables: list[Table | None] = [None] * len(plan.calls)
     has_row_counts = False
     for position, call in enumerate(plan.calls):
-        column = rows.column(call.ref)
+        column = rows.column(call.ref, cast=not call.any_type)
         mask = _value_mask(plan, call, column, rows, scanned)
         column = Column(column.type, column.values)
         if partial_form(plan, call) == "selected_point":

@@ -90,7 +90,7 @@ class ScannedRows(msgspec.Struct, frozen=True):
     ) -> tuple[list[ScannedRows], Mapping[str, ShardReader]]:
         """The rows of many small measurements at once, and readers of those that are left to be read.
 
-        The measurements must have the same predicate, and no filter of rows.
+        The measurements must have the same predicate, and no filter of rows. The plan must read each field as one type.
         """
         refs = [ref for ref in (*plan.refs, *(call.ref for call in plan.calls)) if ref.type not in ("tag", "unknown")]
         types = {ref.name: ref.field_type for ref in refs}
@@ -123,8 +123,8 @@ class ScannedRows(msgspec.Struct, frozen=True):
         """Repeat a value per run for each of its rows."""
         return np.repeat(per_run, run_lengths(self.run_starts, len(self)))
 
-    def column(self, ref: Ref) -> Column:
-        """Values of a field or tag in every row."""
+    def column(self, ref: Ref, *, cast: bool = True) -> Column:
+        """Return the values of a field or tag in every row; without ``cast``, in their stored type."""
         if ref.type == "unknown":
             return Column.missing(FieldType.FLOAT, len(self))
         if ref.is_tag and not (self.derived and ref.name in self.points.fields):
@@ -133,7 +133,8 @@ class ScannedRows(msgspec.Struct, frozen=True):
         column = self.points.fields.get(ref.name)
         if column is None:
             return Column.missing(ref.field_type, len(self))
-        return cast_column(column if self.row_numbers is None else column.take(self.row_numbers), ref.field_type)
+        column = column if self.row_numbers is None else column.take(self.row_numbers)
+        return cast_column(column, ref.field_type) if cast else column
 
 
 def _row_limit(

@@ -82,6 +82,9 @@ def _add_small(
     first = measurements[0]
     if any(one.filter is not None or one.derived or one.predicate != first.predicate for one in measurements):
         return None
+    refs = {ref for ref in (*plan.refs, *(call.ref for call in plan.calls)) if ref.type not in ("tag", "unknown")}
+    if len({ref.name for ref in refs}) < len(refs):
+        return None  # a joined scan reads each field as one type
     scanned = read_range(plan)
     found, left = ScannedRows.together(plan, measurements, reader, *scanned)
     for rows in found:

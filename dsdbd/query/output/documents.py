@@ -16,9 +16,9 @@ from msgspec.structs import replace
 from dsdbd.model.timestamps import PRECISION_NS
 from dsdbd.query.output.cells import json_string
 from dsdbd.query.output.csv_encoder import CsvWriter
-from dsdbd.query.output.json_encoder import StatementResult, encode_series, series_head
+from dsdbd.query.output.json_encoder import StatementResult, encode_interleaved, encode_series, series_head
 from dsdbd.query.tables.column_ops import concat
-from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows, iterate_series
+from dsdbd.query.tables.series_rows import InterleavedSeries, SeriesBlock, SeriesRows, in_any_order, iterate_series
 from dsdbd.query.tables.sorting import run_lengths
 
 _VALUES = b',"values":['
@@ -35,7 +35,7 @@ class AnswerPart(msgspec.Struct, frozen=True):
     continues: bool = False
 
     def __len__(self) -> int:
-        return sum(map(len, self.series))
+        return sum(map(len, in_any_order(self.series)))
 
 
 class JsonDocument:
@@ -71,6 +71,11 @@ class JsonDocument:
 
     def part(self, part: AnswerPart) -> Iterator[bytes]:
         """Write more series, or more rows of the last one."""
+        if isinstance(part.series, InterleavedSeries) and not part.continues and not _has_long_series(part.series):
+            yield self._take_series_end() + (b"," if self._series else b',"series":[')
+            self._series, self._rows = True, _rows_of_last_series(part.series[-1])
+            yield from self._hold_back_end(encode_interleaved(part.series, self._unit_ns))
+            return
         series = list(part.series)
         if part.continues and self._held and series:
             yield from self._continue_series(next(iterate_series(series[:1])))
@@ -124,6 +129,10 @@ class JsonDocument:
     def pieces(self) -> Iterator[bytes]:
         """The remaining text."""
         yield self.close()
+
+
+def _has_long_series(series: InterleavedSeries) -> bool:
+    return any(run_lengths(one.starts, len(one)).max() > PARTIAL_MARK_ROWS for one in series.blocks.values())
 
 
 def _split_after_long_series(series: Iterable[SeriesRows | SeriesBlock]) -> Iterator[SeriesRows | SeriesBlock]:

@@ -20,7 +20,7 @@ from dsdbd.query.output.cells import JSON, Cells, CellTexts, json_string, time_p
 from dsdbd.query.output.column_buffers import buffers_of
 from dsdbd.query.output.json_indent import Indenter
 from dsdbd.query.output.text_matrix import Part, join_rows
-from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows
+from dsdbd.query.tables.series_rows import InterleavedSeries, SeriesBlock, SeriesRows
 
 try:
     from dsdbd.query.output.compiled_rows import RowWriter
@@ -28,6 +28,8 @@ try:
     _compiled: type[RowWriter] | None = RowWriter
 except ImportError:
     _compiled = None
+_SERIES_START = b',{"name":'
+"""Precedes each series of a block. It cannot occur in a JSON string, in which quotes are escaped."""
 _PIECE_BYTES = 1 << 22
 _COMMAS = np.full(ENCODE_ROWS, ord(","), dtype=np.uint8)
 
@@ -120,6 +122,40 @@ def encode_series(rows: SeriesRows | SeriesBlock, unit_ns: int | None) -> Iterat
         yield from _encode_columns(
             _SeriesOfRows(rows.starts, _block_heads(rows), rows.data, rows.time_column, b"]}", rows.timezone), unit_ns
         )
+
+
+def encode_interleaved(series: InterleavedSeries, unit_ns: int | None) -> Iterator[bytes]:
+    """Yield pieces of the JSON objects of interleaved series.
+
+    Each block is encoded as a whole and its text is then split, which is much faster than encoding every run.
+    """
+    fragments = {key: _fragments(block, unit_ns) for key, block in series.blocks.items()}
+    pending = {key: next(one) for key, one in fragments.items()}
+    texts: list[bytes] = []
+    size, opening = 0, _SERIES_START[1:]
+    for key, _, last in series.runs:
+        number, starts_series, text = pending[key]
+        while number < last:
+            texts.append(opening + text if starts_series else text)
+            size, opening = size + len(text), _SERIES_START
+            if size > _PIECE_BYTES:
+                yield b"".join(texts)
+                texts, size = [], 0
+            number, starts_series, text = next(fragments[key], (last, False, b""))
+        pending[key] = number, starts_series, text
+    yield b"".join(texts)
+
+
+def _fragments(block: SeriesBlock, unit_ns: int | None) -> Iterator[tuple[int, bool, bytes]]:
+    """Yield the text of a block without ``_SERIES_START``: series number, whether the series starts here, and text."""
+    number = -1
+    for piece in encode_series(block, unit_ns):
+        rest, *started = (piece if number >= 0 else b"," + piece).split(_SERIES_START)
+        if rest:
+            yield number, False, rest
+        for text in started:
+            number += 1
+            yield number, True, text
 
 
 def series_head(name: str, tags: Mapping[str, str] | None, columns: Sequence[str]) -> bytes:

@@ -84,27 +84,25 @@ def plan_transform(call: ast.Call) -> Transform:
 
 def check_input_type(call: CallPlan) -> CallPlan:
     """Return the call; raises RequestError if a function does not accept the type of its values."""
-    if call.ref.type in ("unknown", "tag"):
-        return call
-    kind = call.ref.field_type
-    if call.function != "raw":
-        if kind not in INPUT_TYPES[call.function]:
-            raise _unsupported_type(call.function, kind, "Interrupt")
-        kind = result_type(call.function, kind)
-    if call.transforms:
-        first = call.transforms[0].name
-        if first != "elapsed" and kind not in _NUMBERS:
-            source = {"distinct": "Interval", "sample": f"Reduce{kind.value.capitalize()}"}
-            raise _unsupported_type(first, kind, source.get(call.function, "Interrupt"))
+    function = unsupported_step(call)
+    if function:
+        accepted = "a float, integer or boolean" if function in ("min", "max") else "a float or integer"
+        raise RequestError(f'{function}() requires {accepted} field, but "{call.ref.name}" is a {call.ref.type} field')
     return call
 
 
-def _unsupported_type(name: str, kind: FieldType, iterator: str) -> RequestError:
-    name = name.removeprefix("non_negative_")
-    if name in FORECASTS:
-        name = "elapsed"  # So InfluxDB 1.x calls it here.
-    words = name.replace("_", " ") if name in _FLOAT_TRANSFORMS or name == "cumulative_sum" else name
-    return RequestError(f"unsupported {words} iterator type: *query.{kind.value}{iterator}Iterator")
+def unsupported_step(call: CallPlan) -> str:
+    """Return the name of the first function of a call that does not accept the type of its values, or ""."""
+    if call.ref.type in ("unknown", "tag"):
+        return ""
+    kind = call.ref.field_type
+    if call.function != "raw":
+        if kind not in INPUT_TYPES[call.function]:
+            return call.function
+        kind = result_type(call.function, kind)
+    if call.transforms and call.transforms[0].name != "elapsed" and kind not in _NUMBERS:
+        return call.transforms[0].name
+    return ""
 
 
 def call_type(call: CallPlan) -> FieldType:

@@ -40,8 +40,10 @@ from dsdbd.query.plan.conditions import constant, split_row_condition
 from dsdbd.query.plan.select_list import column_names, expand_dimensions, expand_fields, is_time_column, simplify_select
 from dsdbd.query.plan.subquery_scope import OuterScope, condition_schema, subquery_source
 from dsdbd.query.plan.validation import check_select, group_by_time
-from dsdbd.query.schema import MeasurementSchema, Schemas, SubqueryColumns, matching_names, merge_schema
+from dsdbd.query.schema import MeasurementSchema, Schemas, SubqueryColumns, identity_of, matching_names, merge_schema
 
+OWN_TYPE = "own"
+"""Internal cast: the reference has the type that ``Planner.own_types`` lists for its name."""
 _NUMBERS = (FieldType.FLOAT, FieldType.INTEGER)
 _BITWISE = ("&", "|", "^")
 _CASTS = {"float": "float", "integer": "integer", "unsigned": "integer", "string": "string", "boolean": "boolean"}
@@ -68,11 +70,6 @@ def _matches(source: ast.Measurement, names: Collection[str]) -> list[str]:
     return matching_names(names, [re2.compile(source.regex.pattern)])
 
 
-def _sort_of(schema: MeasurementSchema) -> tuple[int, int, int]:
-    """Equal for schemas that share their fields and tags; extents do not count."""
-    return id(schema.fields), id(schema.tags), id(schema.subquery)
-
-
 class _TypeMismatch(RequestError):
     """An operator does not support the types of its operands."""
 
@@ -87,7 +84,10 @@ class Planner:
         self._now_ns = now_ns
         self._subquery_schemas = subquery_schemas
         """Output of each subquery of the statement, in order."""
-        self._schema = MeasurementSchema({}, frozenset())
+        self.source_schema = MeasurementSchema({}, frozenset())
+        """Union of the schemas of all measurements that the statement names."""
+        self.own_types: Mapping[str, str] = {}
+        """Types of the names that have another type in ``measurements`` than in ``source_schema``."""
         self._in_subquery = False
         """In a subquery an expression of incompatible types has no values; elsewhere it is an error."""
         self._refs: list[Ref] = []
@@ -114,19 +114,32 @@ class Planner:
         """Look up the measurements, and expand wildcards and patterns."""
         measurements = self.measurements = self._find_measurements(select)
         # Thousands of measurements mostly have a few sorts of schemas.
-        distinct = {_sort_of(schema): schema for _, _, schema in measurements}
+        distinct = {identity_of(schema): schema for _, _, schema in measurements}
         if distinct:
-            self._schema = reduce(merge_schema, distinct.values())
-        self.dimensions = expand_dimensions(select.dimensions, self._schema)
+            self.source_schema = reduce(merge_schema, distinct.values())
+        self.dimensions = expand_dimensions(select.dimensions, self.source_schema)
         # With a pattern among the dimensions ``*`` stands for no tag at all, as in InfluxDB 1.x.
         patterns = any(isinstance(expr, ast.RegexLiteral) for expr in select.dimensions)
-        grouped = self._schema.tags if patterns else frozenset(self.dimensions)
+        grouped = self.source_schema.tags if patterns else frozenset(self.dimensions)
         self.fields = expand_fields(
-            (field for field in select.fields if not is_time_column(field.expr)), self._schema, grouped
+            (field for field in select.fields if not is_time_column(field.expr)), self.source_schema, grouped
         )
         self._listed_fields = self.fields
         if select.target is None:
             self.fields = add_top_bottom_columns(self.fields)
+
+    def narrowed(self, names: Collection[str], subquery_schemas: Sequence[Mapping[str, MeasurementSchema]]) -> Planner:
+        """Return a planner with the same resolved names that reads only some of the measurements."""
+        other = Planner(self._schemas, self._now_ns, subquery_schemas)
+        other.source_schema, other.dimensions = self.source_schema, self.dimensions
+        other.fields, other._listed_fields = self.fields, self._listed_fields
+        outputs = {subquery_source(number): schemas for number, schemas in enumerate(subquery_schemas)}
+        other.measurements = [
+            (place, name, outputs[place][name] if place in outputs else schema)
+            for place, name, schema in self.measurements
+            if name in names
+        ]
+        return other
 
     def build(
         self, select: ast.Select, outer: OuterScope | None = None, interval_and_offset: tuple[int, int] | None = None
@@ -265,34 +278,38 @@ class Planner:
             expr = expr.expr
         if not isinstance(expr, ast.VarRef):
             return False
-        subquery = self._schema.subquery
+        subquery = self.source_schema.subquery
         if subquery is None:
             return self._ref(expr).is_tag
-        return expr.name in subquery.tags or (expr.name not in self._schema.fields and expr.name in self._schema.tags)
+        return expr.name in subquery.tags or (
+            expr.name not in self.source_schema.fields and expr.name in self.source_schema.tags
+        )
 
     def _subquery_ref(self, ref: ast.VarRef) -> Ref:
         """Reference to a column of a subquery, where casts convert between numbers only."""
-        kind = self._schema.fields.get(ref.name)
+        kind = self.source_schema.fields.get(ref.name)
         if kind is None:
-            return Ref(ref.name, "string" if ref.name in self._schema.tags else "unknown")
+            return Ref(ref.name, "string" if ref.name in self.source_schema.tags else "unknown")
         cast = _CASTS.get(ref.type or "", "")
         return Ref(ref.name, cast if kind in _NUMBERS and cast in ("float", "integer") else kind.value)
 
     def _ref(self, ref: ast.VarRef) -> Ref:
-        if self._schema.subquery is not None:
+        if ref.type == OWN_TYPE:
+            return Ref(ref.name, self.own_types[ref.name])
+        if self.source_schema.subquery is not None:
             return self._subquery_ref(ref)
         if ref.type in _CASTS:
             return Ref(ref.name, _CASTS[ref.type])
-        if ref.type != "tag" and ref.name in self._schema.fields:
-            return Ref(ref.name, self._schema.fields[ref.name].value)
-        if ref.type != "field" and ref.name in self._schema.tags:
+        if ref.type != "tag" and ref.name in self.source_schema.fields:
+            return Ref(ref.name, self.source_schema.fields[ref.name].value)
+        if ref.type != "field" and ref.name in self.source_schema.tags:
             return Ref(ref.name, "tag")
         return Ref(ref.name, "unknown")
 
     def _expr(self, expr: ast.Expr) -> Expr:
         match expr:
             case ast.Call(name) if name not in math_functions.ARGUMENT_COUNTS:
-                return self._call_slot(self._call(expr))
+                return self._call_slot(self.plan_call(expr))
             case ast.VarRef():
                 return self._ref_slot(self._ref(expr))
             case ast.ParenExpr(inner):
@@ -303,7 +320,7 @@ class Planner:
             case ast.Call(name, args):
                 return MathCall(name, [self._expr(arg) for arg in args])
             case ast.Distinct():
-                return self._call_slot(self._call(expr))
+                return self._call_slot(self.plan_call(expr))
             case ast.DurationLiteral(value):
                 return Lit(value)
         literal = constant(expr)
@@ -318,13 +335,14 @@ class Planner:
         return Slot("ref", place)
 
     def _call_slot(self, call: CallPlan) -> Slot:
-        key = (call.function, call.ref, call.arg, *call.transforms, *call.apart)
+        key = (call.function, call.ref, call.arg, call.any_type, *call.transforms, *call.apart)
         place = self._call_places.setdefault(key, len(self._calls))
         if place == len(self._calls):
             self._calls.append(call)
         return Slot("call", place)
 
-    def _call(self, call: ast.Call | ast.Distinct) -> CallPlan:
+    def plan_call(self, call: ast.Call | ast.Distinct) -> CallPlan:
+        """Plan a call. Raises RequestError if a function does not accept the type of its field."""
         transforms: list[Transform] = []
         while type(call) is ast.Call and call.name in TRANSFORMS:
             transforms.insert(0, plan_transform(call))
@@ -342,11 +360,18 @@ class Planner:
         elif isinstance(first, ast.Call):
             name, first = "count_distinct", first.args[0]
         assert isinstance(first, ast.VarRef)
-        return plan_aggregate(name, self._ref(first), call, transforms, self._apart_ref, self._now_ns)
+        planned = plan_aggregate(name, self._ref(first), call, transforms, self._apart_ref, self._now_ns)
+        if (
+            name == "count"
+            and first.name in self.source_schema.mixed_fields
+            and first.type in (None, "field", OWN_TYPE)
+        ):
+            return replace(planned, any_type=True)
+        return planned
 
     def _apart_ref(self, ref: ast.VarRef) -> Ref:
         """Tag or field that separates points of ``top``; subqueries are grouped by it, so there it is a tag."""
-        return self._ref(ref) if self._schema.subquery is None else Ref(ref.name, "tag")
+        return self._ref(ref) if self.source_schema.subquery is None else Ref(ref.name, "tag")
 
     def _check_types(self, expr: ast.BinaryExpr) -> None:
         if self._in_subquery:
@@ -387,7 +412,7 @@ class Planner:
                 integer = math_functions.result_is_integer(name, integer_arguments=whole)
                 return FieldType.INTEGER if integer else FieldType.FLOAT
             case ast.Call() | ast.Distinct():
-                call = self._call(expr)
+                call = self.plan_call(expr)
                 return None if call.ref.type in ("unknown", "tag") else call_type(call)
             case ast.BinaryExpr(op, lhs, rhs):
                 types = (self._type_of(lhs), self._type_of(rhs))
@@ -424,16 +449,16 @@ def _source_plans(
     dimensions: list[str],
 ) -> list[SourcePlan]:
     by_place: dict[tuple[str, str], list[MeasurementPlan]] = {}
-    known: dict[tuple[int, int, int], MeasurementPlan] = {}
+    known: dict[tuple[int, ...], MeasurementPlan] = {}
     for place, name, schema in measurements:
-        plan = known.get(_sort_of(schema))
+        plan = known.get(identity_of(schema))
         if plan is None:
             subquery = schema.subquery
             rows = split_row_condition(condition, schema if subquery is None else condition_schema(schema, dimensions))
             plan = MeasurementPlan("", predicate_to_wire(rows.predicate), rows.filter, list(rows.fields))
             if subquery is not None:
                 plan = replace(plan, derived=True, windows=subquery.bucketed)
-            known[_sort_of(schema)] = plan
+            known[identity_of(schema)] = plan
         measurement = MeasurementPlan(
             name, plan.predicate, plan.filter, plan.filter_fields, derived=plan.derived, windows=plan.windows
         )

@@ -100,7 +100,7 @@ def _wildcard_columns(
     kind = expr.kind if isinstance(expr, ast.Wildcard) else ast.WildcardKind.ANY
     columns: list[tuple[str, int, str]] = []
     if kind is not ast.WildcardKind.TAG:
-        columns += [(name, 0, field_type.value) for name, field_type in schema.fields.items() if accepts(name)]
+        columns += [(name, 0, "field") for name in schema.fields if accepts(name)]
     if schema.subquery is not None:
         columns = _subquery_wildcard_columns(columns, schema.subquery, kind, accepts)
     if kind is not ast.WildcardKind.FIELD:
@@ -143,7 +143,7 @@ def _expand_call(field: ast.Field, call: ast.Call, schema: MeasurementSchema) ->
     for name, field_type in sorted(schema.fields.items()):
         if field_type not in types or name in excluded or not accepts(name):
             continue
-        inner: ast.Call = replace(innermost, args=(ast.VarRef(name, field_type.value), *innermost.args[1:]))
+        inner: ast.Call = replace(innermost, args=(ast.VarRef(name, "field"), *innermost.args[1:]))
         for outer in reversed(path[:-1]):
             inner = replace(outer, args=(inner, *outer.args[1:]))
         expanded.append(ast.Field(inner, f"{column_name(field)}_{name}"))

@@ -45,15 +45,15 @@ def _stored(sources: list[SourcePlan]) -> list[SourcePlan]:
 
 
 def has_subqueries(select: ast.Select) -> bool:
-    """Whether a statement needs ``plan_nested``."""
+    """Return whether a statement reads a subquery."""
     return any(type(source) is ast.SubQuery for source in select.sources)
 
 
-def plan_nested(select: ast.Select, schemas: Schemas, now_ns: int) -> NestedPlan:
-    """Plan a SELECT with subqueries; arguments and errors are those of ``plan_select``."""
+def resolve_select(select: ast.Select, schemas: Schemas, now_ns: int) -> ResolvedSelect:
+    """Validate a SELECT and its subqueries, and resolve their names. Raises RequestError."""
     select = _with_own_zones(simplify_select(select))
     _check(select, now_ns, interval=False)
-    return _build_plans(_resolve_names(select, schemas, now_ns), None)
+    return _resolve_names(select, schemas, now_ns)
 
 
 def _with_own_zones(select: ast.Select) -> ast.Select:
@@ -67,12 +67,12 @@ def _with_own_zones(select: ast.Select) -> ast.Select:
     return replace(select, sources=sources)
 
 
-class _ResolvedSelect(msgspec.Struct, frozen=True):
+class ResolvedSelect(msgspec.Struct, frozen=True):
     """A statement with resolved names, and its subqueries."""
 
     select: ast.Select
     planner: Planner
-    inner: tuple[_ResolvedSelect, ...]
+    inner: tuple[ResolvedSelect, ...]
 
 
 def _check(select: ast.Select, now_ns: int, *, interval: bool) -> None:
@@ -91,7 +91,7 @@ def _check(select: ast.Select, now_ns: int, *, interval: bool) -> None:
         _check(inner, now_ns, interval=own or interval)
 
 
-def _resolve_names(select: ast.Select, schemas: Schemas, now_ns: int) -> _ResolvedSelect:
+def _resolve_names(select: ast.Select, schemas: Schemas, now_ns: int) -> ResolvedSelect:
     inner = tuple(
         _resolve_names(source.statement, schemas, now_ns)
         for source in select.sources
@@ -99,15 +99,16 @@ def _resolve_names(select: ast.Select, schemas: Schemas, now_ns: int) -> _Resolv
     )
     planner = Planner(schemas, now_ns, [one.planner.schema() for one in inner])
     planner.resolve_names(select)
-    return _ResolvedSelect(select, planner, inner)
+    return ResolvedSelect(select, planner, inner)
 
 
-def _build_plans(resolved: _ResolvedSelect, outer: SelectPlan | None) -> NestedPlan:
+def build_plans(resolved: ResolvedSelect, outer: SelectPlan | None = None) -> NestedPlan:
+    """Build the plans of a statement and its subqueries; ``outer``: the plan that reads the statement."""
     plan = resolved.planner.build(resolved.select, None if outer is None else OuterScope.of(outer))
     names = resolved.planner.output_names()
     if outer is not None:
         plan, names = _prune_columns(_push_down_limit(plan, outer), names, outer)
-    return NestedPlan(plan, tuple(_build_plans(one, plan) for one in resolved.inner), names)
+    return NestedPlan(plan, tuple(build_plans(one, plan) for one in resolved.inner), names)
 
 
 def _push_down_limit(plan: SelectPlan, outer: SelectPlan) -> SelectPlan:

@@ -36,13 +36,6 @@ SINGLE_FIELD_CALLS = frozenset({"min", "max", "first", "last"}) | {
 }
 _SINCE_YEAR_ONE_NS = 62_135_596_800 * 1_000_000_000
 """Go truncates a time to a multiple of an interval counted from the year 1."""
-_GO_NODE_NAMES: dict[type, str] = {
-    ast.IntegerLiteral: "IntegerLiteral",
-    ast.NumberLiteral: "NumberLiteral",
-    ast.StringLiteral: "StringLiteral",
-    ast.VarRef: "VarRef",
-    ast.DurationLiteral: "DurationLiteral",
-}
 
 
 def group_by_time(dimensions: tuple[ast.Expr, ...], now_ns: int) -> tuple[int, int]:
@@ -251,21 +244,18 @@ def _check_inner_call(call: ast.Expr, summary: SelectListSummary) -> None:
     _check_call(call, summary)
 
 
-def _go_node_name(expr: ast.Expr) -> str:
-    return _GO_NODE_NAMES.get(type(expr), "Call")
-
-
 def _check_moving_average_window(expr: ast.Expr) -> None:
     if not isinstance(expr, ast.IntegerLiteral):
-        raise RequestError(
-            f"second argument for moving_average must be an integer, got *influxql.{_go_node_name(expr)}"
-        )
+        raise RequestError(f"second argument for moving_average must be an integer, got {to_text(expr)}")
     if expr.value <= 1:
         raise RequestError(f"moving_average window must be greater than 1, got {expr.value}")
 
 
 def _check_unit(name: str, expr: ast.Expr) -> None:
     if not isinstance(expr, ast.DurationLiteral):
-        raise RequestError(f"second argument to {name} must be a duration, got *influxql.{_go_node_name(expr)}")
+        raise RequestError(
+            f"second argument to {name} must be a duration, got {to_text(expr)}; "
+            "write a number with a unit, such as 60s"
+        )
     if expr.value_ns <= 0:
         raise RequestError(f"duration argument must be positive, got {format_duration(expr.value_ns)}")

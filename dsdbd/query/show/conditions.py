@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
+from dsdbd.influxql.format.expressions import to_text
 from dsdbd.model.columns import Bools
 from dsdbd.model.predicate import AllOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.model.scan import SeriesSet, TagColumn
@@ -159,7 +160,7 @@ def _texts(series: SeriesSet, key: str) -> Any:
 def comparisons(condition: ast.Expr) -> Iterator[ast.BinaryExpr]:
     """Comparisons in a SHOW MEASUREMENTS condition, from left to right.
 
-    Raises RequestError in the words of InfluxDB 1.x for a comparison other than of a tag with a constant.
+    Raises RequestError for a comparison other than of a tag with a constant.
     """
     match condition:
         case ast.ParenExpr(inner):
@@ -177,10 +178,8 @@ def comparisons(condition: ast.Expr) -> Iterator[ast.BinaryExpr]:
             if op in ("=", "!=") and not isinstance(rhs, ast.StringLiteral):
                 raise RequestError(f"right side of '{op}' must be a tag value string")
             yield condition
-        case ast.BooleanLiteral(value):
-            raise RequestError(f"&influxql.BooleanLiteral{{Val:{str(value).lower()}}}")
-        case ast.VarRef(name):
-            raise RequestError(f'&influxql.VarRef{{Val:"{name}", Type:0}}')
+        case ast.BooleanLiteral() | ast.VarRef():
+            raise RequestError(f"invalid condition {to_text(condition)}: compare a tag with a value, as in host = 'a'")
         case _:
             raise RequestError("invalid tag comparison operator")
 

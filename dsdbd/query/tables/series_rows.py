@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import overload
 
 import msgspec
 
@@ -77,6 +78,36 @@ class SeriesBlock(msgspec.Struct, frozen=True):
         return SeriesBlock(
             self.groups, group, starts, self.dimensions, self.columns, data, self.timezone, self.time_column
         )
+
+
+class InterleavedSeries(Sequence[SeriesBlock]):
+    """The series of several blocks in alternation, as a sequence of blocks that are sliced on demand.
+
+    Each run is a key of ``blocks`` and a range of that block's series, end excluded. The runs of a block cover it in
+    order.
+    """
+
+    def __init__(self, blocks: Mapping[int, SeriesBlock], runs: Sequence[tuple[int, int, int]]) -> None:
+        self.blocks = blocks
+        self.runs = runs
+
+    def __len__(self) -> int:
+        return len(self.runs)
+
+    @overload
+    def __getitem__(self, index: int) -> SeriesBlock: ...
+    @overload
+    def __getitem__(self, index: slice) -> list[SeriesBlock]: ...
+    def __getitem__(self, index: int | slice) -> SeriesBlock | list[SeriesBlock]:
+        if isinstance(index, slice):
+            return [self[position] for position in range(len(self))[index]]
+        key, first, last = self.runs[index]
+        return self.blocks[key].series(first, last)
+
+
+def in_any_order(series: Sequence[SeriesRows | SeriesBlock]) -> Iterable[SeriesRows | SeriesBlock]:
+    """Return the same series in as few blocks as possible, for a caller that does not need their order."""
+    return series.blocks.values() if isinstance(series, InterleavedSeries) else series
 
 
 def iterate_series(series: Iterable[SeriesRows | SeriesBlock]) -> Iterator[SeriesRows]:

@@ -150,7 +150,10 @@ def test_bound_parameters() -> None:
 def test_parameters_of_unsupported_types() -> None:
     query = "SELECT a FROM m WHERE a = $x"
     assert error(query) == "error parsing query: missing parameter: x"
-    assert error(query, {"x": []}) == "error parsing query: unable to bind parameter with type list"
+    assert (
+        error(query, {"x": []})
+        == "error parsing query: unable to bind parameter $x: it is an array; use a string, number or boolean"
+    )
     assert error(query, {"x": float("nan")}).startswith("error parsing query: unable to bind parameter")
     assert error(query, {"x": {"integer": float("inf")}}).startswith("error parsing query: unable to bind parameter")
     assert error(query, {"x": {"regex": "("}}).startswith(

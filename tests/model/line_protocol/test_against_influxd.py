@@ -10,6 +10,7 @@ import pytest
 from dsdbd.model.line_protocol.parser import parse_lines
 from dsdbd.model.series import parse_key
 from tests.reference.servers.influxd import Influxd, influxd, needs_influxd
+from tests.reference.servers.wording import same_error
 
 pytestmark = [
     pytest.mark.debian,
@@ -216,7 +217,7 @@ def test_same_answer_and_same_points(server: Influxd) -> None:
     wrong = []
     for number, body in enumerate(bodies):
         ours, theirs = both(server, f"same{number}", body)
-        if ours[0] != theirs[0] or sorted(ours[1], key=repr) != sorted(theirs[1], key=repr):
+        if not same_error(ours[0], theirs[0]) or sorted(ours[1], key=repr) != sorted(theirs[1], key=repr):
             wrong.append(f"{body!r}:\n  ours   {ours}\n  theirs {theirs}")
     assert not wrong, "\n".join(wrong)
 

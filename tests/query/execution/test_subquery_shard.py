@@ -22,7 +22,7 @@ from dsdbd.query import (
     NestedPlan,
     SeriesBlock,
     merge_schemas,
-    plan_nested,
+    plan_by_types,
     qualify_sources,
     shard_schema,
     subquery_shards,
@@ -105,7 +105,7 @@ def plans(statement: str) -> NestedPlan:
     select = parse_one(statement)
     assert isinstance(select, Select)
     schema = merge_schemas([shard_schema(shards) for shards in NODES])
-    return plan_nested(qualify_sources(select, "d", lambda _: "autogen"), {("d", "autogen"): schema}, 60 * S)
+    return plan_by_types(qualify_sources(select, "d", lambda _: "autogen"), {("d", "autogen"): schema}, 60 * S).plans[0]
 
 
 def test_subquery_inherits_range_grouping_and_order() -> None:

@@ -53,9 +53,10 @@ class Restart:
 
 @dataclass(frozen=True)
 class Ask:
-    """Statements that must have equal answers."""
+    """Statements that must have equal answers. ``is_typed``: fields have several types, which InfluxDB omits."""
 
     statements: tuple[str, ...]
+    is_typed: bool = False
 
 
 Step = Write | Change | DropShard | Restart | Ask
@@ -123,9 +124,9 @@ class History:
         for _ in range(count):
             again = self._rng.sample(asked, min(len(asked), 12))
             asked = (*again, *self._questions.some(14))
-            yield Ask(asked)
+            yield Ask(asked, self._is_typed)
             yield from self._change()
-            yield Ask(tuple(self._rng.sample(asked, 14)))
+            yield Ask(tuple(self._rng.sample(asked, 14)), self._is_typed)
 
     def _change(self) -> Iterator[Step]:
         rng = self._rng

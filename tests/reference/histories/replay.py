@@ -16,6 +16,7 @@ from tests.reference.servers.compare import difference
 from tests.reference.servers.influxd import influxd
 from tests.reference.servers.pair import Connection, Pair
 from tests.reference.statements.dataset import Body
+from tests.reference.statements.intended import includes_other_types
 from tests.reference.statements.intended_table import is_intended
 
 SETTINGS = {
@@ -72,6 +73,8 @@ class Replay:
             for statement in step.statements if isinstance(step, Ask) else (step.statement,):
                 ours, theirs = self.pair.ask(statement, db=self.database)
                 is_expected = is_intended(statement, ours, theirs) or _PANIC in theirs.body
+                if isinstance(step, Ask) and step.is_typed:
+                    is_expected = is_expected or includes_other_types(ours, theirs)
                 if found := "" if is_expected else difference(ours, theirs):
                     yield f"{statement}\n    {found}"
 

@@ -15,6 +15,7 @@ from typing import Any
 
 from tests.live.daemons import Answer
 from tests.reference.servers.compare import documents, same
+from tests.reference.servers.wording import with_their_errors
 
 DOCUMENT = Path(__file__).parents[3] / "docs" / "reference" / "influxql.md"
 HEADING = "## Differences, and why"
@@ -94,6 +95,46 @@ def both_refuse_the_time(ours: Answer, theirs: Answer) -> bool:
     return any(text in theirs.body for text in of_influxdb) and any(
         text in ours.body for text in (b"time cannot be compared with ", b"invalid timestamp string '")
     )
+
+
+def same_error_without_go_names(ours: Answer, theirs: Answer) -> bool:
+    own, others = documents(ours), documents(theirs)
+    return ours.status == theirs.status and same(with_their_errors(own, others), others)
+
+
+def _without_type_warning(answer: Answer) -> list[Any]:
+    found = documents(answer)
+    for result in (one for document in found if isinstance(document, dict) for one in document.get("results", [])):
+        messages = [one for one in result.get("messages", []) if not one["text"].startswith("field has several types")]
+        if messages:
+            result["messages"] = messages
+        else:
+            result.pop("messages", None)
+    return found
+
+
+def same_except_type_warning(ours: Answer, theirs: Answer) -> bool:
+    return ours.status == theirs.status and same(_without_type_warning(ours), documents(theirs))
+
+
+def includes_other_types(ours: Answer, theirs: Answer) -> bool:
+    """DSDB returns every series of InfluxDB. A series may differ only if it has strings, booleans or counts."""
+    if not both_answer(ours, theirs):
+        return False
+    own, others = (
+        {json.dumps([one["name"], one.get("tags")]): one for one in answer.json["results"][0].get("series", [])}
+        for answer in (ours, theirs)
+    )
+
+    def may_differ(series: dict[str, Any]) -> bool:
+        return any(
+            title.startswith("count") or isinstance(cell, str | bool)
+            for row in series["values"]
+            for title, cell in zip(series["columns"], row, strict=True)
+            if title in ("count", "first", "last", "mode") or title.endswith("value")
+        )
+
+    return all(key in own and (same(own[key], series) or may_differ(own[key])) for key, series in others.items())
 
 
 def _rows_of_series(answer: Answer) -> list[str]:

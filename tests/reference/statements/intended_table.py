@@ -11,7 +11,9 @@ from tests.reference.statements.intended import (
     influxdb_returns_invalid_json,
     refused_by_dsdb_only,
     refused_by_influxdb_only,
+    same_error_without_go_names,
     same_except_times,
+    same_except_type_warning,
     same_in_any_order,
     same_later_rows,
     same_series_in_another_order,
@@ -22,6 +24,7 @@ from tests.reference.statements.intended import (
 _SUBQUERIES = "tests/query/test_subqueries_against_influxd.py"
 _SHOW = "tests/reference/test_show_and_ddl.py"
 _USERS = "tests/reference/test_reference_http_users.py"
+_MIXED_TYPES = "tests/live/coordinator/test_mixed_field_types.py"
 _CQ = "tests/live/services/test_continuous_queries.py"
 
 INTENDED: tuple[Intended, ...] = (
@@ -72,6 +75,17 @@ INTENDED: tuple[Intended, ...] = (
         r"\btime\b",
         'select f from plain where time > "2020-01-01"',
         both_refuse_the_time,
+    ),
+    Intended(
+        "errors about field types, arguments and numbers out of range",
+        r".",
+        "select mean(s) from cpu",
+        same_error_without_go_names,
+    ),
+    Intended("a name that has different types in the measurements of FROM", proof=_MIXED_TYPES),
+    Intended("`count()` of a field whose type changed", proof=_MIXED_TYPES),
+    Intended(
+        "other queries on a field whose type changed", r"^select", check=same_except_type_warning, proof=_MIXED_TYPES
     ),
     Intended(
         "`top()`, `bottom()` with LIMIT or OFFSET",
@@ -162,7 +176,10 @@ INTENDED: tuple[Intended, ...] = (
         lambda ours, theirs: b'"region"' in theirs.body and b'"region"' not in ours.body,
     ),
     Intended("`*` for a field whose values are all deleted", proof="tests/query/plan/test_deletion.py"),
-    Intended("a type that only deleted values of a field had", proof="tests/reference/test_reference_histories.py"),
+    Intended(
+        "a field, or a type of a field, whose values are all deleted",
+        proof="tests/reference/test_reference_histories.py",
+    ),
     Intended(
         "`!= /regex/`, a comma before `fill()`",
         r"!= ?/|, ?fill\(",

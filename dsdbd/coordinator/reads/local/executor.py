@@ -13,6 +13,7 @@ import structlog
 
 from dsdbd import query
 from dsdbd.coordinator.reads.local.shards import shard_sets
+from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS
 from dsdbd.errors import RequestError, ShardUnavailable
 from dsdbd.influxql import parse
 from dsdbd.meta.state import lookups
@@ -89,7 +90,8 @@ class LocalExecutor:
         plan: SelectPlan | None,
     ) -> OwnerAnswer:
         if request.kind == "schema":
-            return query.encode_schema(query.shard_schema(readers, _measurement_filters(request)))
+            schema = query.shard_schema(readers, _measurement_filters(request))
+            return query.encode_schema(schema, with_mixed_fields=request.argument == WITH_MIXED_FIELDS)
         if request.kind in ("select", "groups", "rows"):
             plan = query.decode_plan(request.argument) if plan is None else plan
             source = (request.database, request.policy)

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.local.kept_listings import ShownShards
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
     from dsdbd.influxql import ast, ast_show
-    from dsdbd.query import PartialResult, SelectPlan, SeriesBlock, SeriesRows, Steps
+    from dsdbd.query import PartialResult, SelectPlan, SeriesBlock, SeriesRows, Steps, TypedPlans
     from dsdbd.query.schema import Schemas
 
 
@@ -40,6 +40,13 @@ class StartedSelect(msgspec.Struct):
     series: list[SeriesBlock] | None = None
 
 
+class PlannedSelect(msgspec.Struct):
+    """A SELECT that is planned, but not started."""
+
+    typed: TypedPlans
+    schemas: Schemas
+
+
 class LocalStatements:
     """The statements of one node; every method blocks, for a worker thread."""
 
@@ -48,10 +55,18 @@ class LocalStatements:
         self._health = health
         self._executor = executor
 
-    def start(self, statement: ast.Select, now_ns: int, cancelled: Cancellation) -> StartedSelect | None:
-        """Plan and read the first part of a SELECT; None where not all shards can be read on this node."""
+    def start(
+        self, statement: ast.Select, now_ns: int, cancelled: Cancellation
+    ) -> StartedSelect | PlannedSelect | None:
+        """Plan a SELECT, and read its first part if it has one plan and no warning.
+
+        Return None if not all shards can be read on this node.
+        """
         try:
-            _, steps = self._plan(statement, now_ns)
+            planned = self._plan(statement, now_ns)
+            if (plan := _only_plan(planned.typed)) is None:
+                return planned
+            steps = query.paginate(plan, planned.schemas)
             emit = self._advance(steps, cancelled)
         except (Unavailable, _NotLocal):
             return None
@@ -62,10 +77,13 @@ class LocalStatements:
     def read_whole(self, statement: ast.Select, now_ns: int, cancelled: Cancellation) -> query.Emit | None:
         """The unfinished result of a SELECT for another coordinator, in one part.
 
-        None where it has several parts, or not all shards can be read on this node.
+        Return None if it has several parts, several plans or a warning, or if not all shards can be read on this node.
         """
         try:
-            plan, steps = self._plan(statement, now_ns)
+            planned = self._plan(statement, now_ns)
+            if (plan := _only_plan(planned.typed)) is None:
+                return None
+            steps = query.paginate(plan, planned.schemas)
             step = next(steps, None)
             # A result in several parts is fetched by the coordinator, as fast as its client reads.
             if not isinstance(step, query.Fetch) or step.groups or step.plan is not plan:
@@ -88,20 +106,23 @@ class LocalStatements:
             return None
         return checked(query.show_rows(statement, listing), cancelled)
 
-    def plan(self, statement: ast.Select, schemas: Schemas, now_ns: int) -> SelectPlan:
-        """The plan of a SELECT, within the limits of the settings. Raises RequestError."""
-        plan = query.plan_select(statement, schemas, now_ns)
-        return limit_buckets(plan, self._node.config.cluster.max_select_buckets)
+    def plan(self, statement: ast.Select, schemas: Schemas, now_ns: int) -> PlannedSelect:
+        """Plan a SELECT within the configured limits. Raises RequestError."""
+        typed = query.plan_by_types(statement, schemas, now_ns)
+        if most := self._node.config.cluster.max_select_buckets:
+            limited = [msgspec.structs.replace(one, plan=limit_buckets(one.plan, most)) for one in typed.plans]
+            # The rows of a subquery are read regardless of the limit, so the outer statement is only checked.
+            typed = typed if query.has_subqueries(statement) else typed._replace(plans=limited)
+        return PlannedSelect(typed, schemas)
 
-    def _plan(self, statement: ast.Select, now_ns: int) -> tuple[SelectPlan, Steps]:
-        """The plan of a SELECT and its steps; raises _NotLocal where not all shards are on this node."""
+    def _plan(self, statement: ast.Select, now_ns: int) -> PlannedSelect:
+        """Plan a SELECT; raises _NotLocal if not all shards are on this node."""
         schemas = {}
         for key, request, places in schema_requests(self._node.metadata.state, statement, now_ns):
             if not self._health.are_read_locally(places):
                 raise _NotLocal
             schemas[key] = self._executor.schema(request, places)
-        plan = self.plan(statement, schemas, now_ns)
-        return plan, query.paginate(plan, schemas)
+        return self.plan(statement, schemas, now_ns)
 
     def _advance(self, steps: Steps, cancelled: Cancellation) -> query.Emit | None:
         """The next part of the answer; raises _NotLocal where a step reads shards that are not on this node."""
@@ -134,6 +155,10 @@ class LocalStatements:
 
 class _NotLocal(Exception):
     """A step reads shards that are not on this node. No client sees it."""
+
+
+def _only_plan(typed: TypedPlans) -> SelectPlan | None:
+    return None if typed.warning or len(typed.plans) > 1 else typed.plans[0].plan
 
 
 def finished(plan: SelectPlan, partial: PartialResult, cancelled: Cancellation) -> list[SeriesBlock]:
