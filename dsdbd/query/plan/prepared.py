@@ -1,7 +1,8 @@
 """Prepared plans: a plan is made once and then bound to other times and tag values of the same statement.
 
 Only literals in WHERE may change, and they may only set the time range and the tag values that select series. A
-statement with literals of another meaning is not prepared.
+statement with literals of another meaning is not prepared. The same applies to the current time: a statement that uses
+``now()`` or ``today()`` for anything but its time range is not prepared.
 """
 
 from __future__ import annotations
@@ -61,6 +62,7 @@ class PreparedPlan(msgspec.Struct, frozen=True):
     ``tags``: the predicate with the tag values of the first statement; ``tag_slots``: their literals, in order.
     ``kinds``: of each literal, whether it is a string. ``form``: what the partial result consists of: a state
     of each call for each group and GROUP BY time bucket, or points as they are stored; None for anything else.
+    ``has_upper_bound``: whether WHERE specifies the end of the time range.
     """
 
     plan: SelectPlan
@@ -71,6 +73,7 @@ class PreparedPlan(msgspec.Struct, frozen=True):
     tag_slots: tuple[int, ...]
     kinds: tuple[bool, ...]
     form: PreparedForm | None
+    has_upper_bound: bool
 
     @property
     def place(self) -> tuple[str, str]:
@@ -172,6 +175,7 @@ def prepare(
         tuple(slots.tags),
         _kinds(values),
         _form(plan, measurement),
+        split_condition(select.condition, now_ns)[1].max_ns is not None,
     )
     return prepared if prepared.bind(values, name, now_ns) == plan else None
 
@@ -194,12 +198,26 @@ def _is_preparable(select: ast.Select, plan: SelectPlan) -> bool:
         return False
     if len(plan.sources) != 1 or len(plan.sources[0].measurements) != 1 or plan.timezone:
         return False
+    if any(map(_uses_clock, (*(field.expr for field in select.fields), *select.dimensions, select.condition))):
+        return False
     measurement: MeasurementPlan = plan.sources[0].measurements[0]
     # The planner seeds each sample with the current time, so a plan with one cannot be reused.
     if measurement.derived or any(call.function == "sample" for call in plan.calls):
         return False
     # Forecasts take long, and prepared plans run on the event loop.
     return all(transform.name not in FORECASTS for call in plan.calls for transform in call.transforms)
+
+
+def _uses_clock(expr: ast.Expr | None) -> bool:
+    """Return whether an expression reads the current time outside of a comparison with ``time``."""
+    match expr:
+        case ast.ParenExpr(inner):
+            return _uses_clock(inner)
+        case ast.BinaryExpr(_, lhs, rhs) if not (_is_time(lhs) or _is_time(rhs)):
+            return _uses_clock(lhs) or _uses_clock(rhs)
+        case ast.Call(name, args):
+            return name in ("now", "today") or any(map(_uses_clock, args))
+    return False
 
 
 class _LiteralSlots:

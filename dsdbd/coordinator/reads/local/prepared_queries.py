@@ -21,13 +21,14 @@ from dsdbd.influxql.query_template import Literal, has_plain_literals, split_lit
 from dsdbd.limits import MAX_CACHED_STATEMENT_CHARS, MAX_CACHED_STATEMENTS, SMALL_ANSWER_CELLS, SMALL_QUERY_VALUES
 from dsdbd.meta.state import lookups
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
+from dsdbd.query.schema import mixed_fields_of
 from dsdbd.storage.nonblocking import TemporarilyBlocked, WouldBlock, nonblocking
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.coordinator.reads.local.shards import LocalShards
+    from dsdbd.coordinator.reads.local.shards import FoundShards, LocalShards
     from dsdbd.meta.state import MetaState
     from dsdbd.model.scan import MeasurementSummary
     from dsdbd.query import Emit, PreparedPlan, SelectPlan, SeriesBlock, Steps
@@ -154,11 +155,14 @@ class PreparedQueries:
             times = first.time_range(given.literals, given.now_ns)
             if times is None or not _is_small(first.plan, times):
                 return None
-            low, high = query.read_range(first.with_times(times))
-            # A statement that ends now may also need the fields that only shards of later times have.
-            until = MAX_TIME_NS if high >= given.now_ns else high
-            shards = self._shards.find(*first.place, low, until)
-            return self._run(template, given, shards.sets, times) if shards and shards.sets else None
+            # These are the shards whose fields and tags the general path would plan with.
+            shards = self._shards.find(*first.place, times[0], times[1] if first.has_upper_bound else MAX_TIME_NS)
+            if shards is None or not shards.sets:
+                return None
+            read = query.read_range(first.with_times(times))
+            if read != times and not _covers(shards, self._shards.find(*first.place, *read)):
+                raise TemporarilyBlocked  # a transformation reads a shard outside the time range
+            return self._run(template, given, shards.sets, times)
 
     # --- planning
 
@@ -204,7 +208,7 @@ class PreparedQueries:
             return None
         schemas = {place: query.shard_schema(shards.sets, [source.name])}
         schema = schemas[place].get(source.name)
-        if schema is None:
+        if schema is None or schema.mixed_fields:
             return None
         return query.prepare(select, query.plan_select(select, schemas, now_ns), schema, text, now_ns)
 
@@ -220,7 +224,8 @@ class PreparedQueries:
             prepared = self._fitting(template, given, summaries)
             if prepared is None:
                 return None
-            template.fitting = None if rows is None else (weakref.ref(rows), prepared)
+            # Any plan fits a time range without points, but it may not fit the points of other ranges.
+            template.fitting = (weakref.ref(rows), prepared) if rows is not None and summaries else None
         else:
             prepared = template.fitting[1]
         predicate = prepared.predicate(given.literals)
@@ -245,10 +250,16 @@ class PreparedQueries:
         self, template: _Template, given: _Statement, summaries: Sequence[MeasurementSummary]
     ) -> PreparedPlan | None:
         """The plan for the schema that a measurement has in each shard; made when there are few yet."""
+        if any(map(mixed_fields_of, summaries)):
+            return None  # the general path counts all types, and warns about omitted values
         for prepared in template.prepared:
             if all(prepared.fits(one.fields, one.tags) for one in summaries):
                 return prepared
         return self._add_plan(template, given) if len(template.prepared) < _MOST_SCHEMAS else None
+
+
+def _covers(shards: FoundShards, others: FoundShards | None) -> bool:
+    return others is not None and {one.shard.id for one in others.places} <= {one.shard.id for one in shards.places}
 
 
 def _is_small(plan: SelectPlan, times: tuple[int, int]) -> bool:
