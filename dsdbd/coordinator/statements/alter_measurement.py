@@ -40,12 +40,14 @@ async def alter_measurement(statement: ast.AlterMeasurement, context: StatementC
     version = await context.services.deleter.choose_version()
     owner = lookups.database(context.node.metadata.state, database)
     targets = DeleteTargets(context.services.reader, owner, context.cancelled)
-    concerned = await targets.policies_with(statement.name, list(owner.policies.values()))
+    policies = list(owner.policies.values())
+    concerned = await targets.policies_with(statement.name, policies)
+    with_new_name = await targets.policies_with(statement.new_name, policies)
     # The old points are deleted: one that only one owner has would be lost.
     with context.cancelled.reading(ReadOptions(ReadLevel.ALL)):
         if not await _has_points(statement.name, concerned, context):
             raise NotFound(f'measurement not found: "{statement.name}"')
-        if await _has_points(statement.new_name, concerned, context):
+        if await _has_points(statement.new_name, with_new_name, context):
             raise RequestError(f'measurement "{statement.new_name}" has points already; nothing was renamed')
         await _copy(statement, concerned, version, context)
     for policy in concerned:

@@ -148,3 +148,11 @@ def test_restored_points_can_be_deleted(db: Database, between: str, statement: s
     assert db.values("SELECT t FROM cellar") == [1, 3]
     db.run(statement)
     assert db.values("SELECT t FROM cellar") == ([3] if "WHERE" in statement else [])
+
+
+def test_rename_rejects_a_name_that_has_points_in_another_retention_policy(db: Database) -> None:
+    db.run("CREATE RETENTION POLICY years ON $db DURATION INF REPLICATION 2")
+    db.write("pump v=1 1")
+    db.write("room v=2 1", rp="years")
+    assert "has points already" in db.error("ALTER MEASUREMENT pump RENAME TO room")
+    assert db.values("SELECT v FROM pump") == [1]
