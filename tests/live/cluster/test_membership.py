@@ -88,13 +88,12 @@ def test_a_joiner_killed_in_the_middle_joins_with_one_pair_of_ids(cluster: Clust
 
 
 def test_a_dead_joiner_does_not_hold_up_another(cluster: Cluster) -> None:
-    first = cluster.add().start()
+    # With two members a majority remains even if the newcomer gets its vote before it is killed.
+    first = cluster.grow(2)[0]
     dead = cluster.add(join=[first.meta_address])
     dead.start(wait=False)
     wait_until(lambda: (dead.root / "meta" / "node.json").exists(), "it begins to join", pause_s=0.002)
     dead.kill()
-    if len(first.status()["nodes"]) > 1 or first.get("/health").status != 200:
-        pytest.skip("the newcomer had its vote before it could be killed")
     began_s = time.monotonic()
     other = cluster.add(join=[first.meta_address]).start()
     # The leader gives up on a newcomer that does not connect after 25 s; nobody queues behind that.
@@ -238,6 +237,7 @@ def test_dropping_a_vote_that_is_needed_is_refused(cluster: Cluster) -> None:
     leader = cluster.leader()
     dead, alive = (daemon for daemon in cluster.daemons if daemon is not leader)
     dead.kill()
+    wait_until(lambda: f"{dead.address} is down" in leader.get("/health").body.decode(), "the leader notices the crash")
     needed, lost = meta_id(cluster, alive), meta_id(cluster, dead)
 
     def refused() -> str:

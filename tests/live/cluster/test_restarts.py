@@ -241,7 +241,7 @@ def test_a_second_sigterm_ends_at_once(cluster: Cluster) -> None:
     daemon.process.send_signal(signal.SIGTERM)
     daemon.process.send_signal(signal.SIGTERM)
     try:
-        code = daemon.process.wait(3)
+        code = daemon.process.wait(STOP_S)
     except subprocess.TimeoutExpired as error:
         raise AssertionError(daemon.log) from error
     # The kernel may merge two signals that arrive together into one.
