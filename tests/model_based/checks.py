@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from tests.model_based.system import Node, System
 
 REPEATS = 3
-"""The daemon caches a plan on its second use, so the third response is the first to come from every cache."""
+"""The daemon caches the plan of a SELECT on its second use, so the third response is the first to come from it."""
 _SHOWN_ROWS = 8
 
 
@@ -60,14 +60,15 @@ def check(source: random.Random, reference: Reference, system: System, changed: 
 
 def _run(node: Node, query: Query) -> None:
     verified = None
-    for attempt in range(1, REPEATS + 1):
+    repeats = REPEATS if query.text.startswith("SELECT") and query.protocol != "sql" else 2
+    for attempt in range(1, repeats + 1):
         before_ns = time.time_ns()
         status, body = _send(node, query)
         if body == verified and query.protocol != "windows from now":
             continue
         problem = _compare(query, status, body, before_ns, time.time_ns())
         if problem:
-            raise Difference(f"{node}, {query.protocol}, request {attempt} of {REPEATS}: {query.text}\n{problem}")
+            raise Difference(f"{node}, {query.protocol}, request {attempt} of {repeats}: {query.text}\n{problem}")
         verified = body
 
 

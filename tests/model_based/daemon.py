@@ -71,6 +71,8 @@ def _maintain(store: Store, command: str) -> None:
     for shard in store.shards():
         if command == "purge":
             shard.purge(time.time_ns())
+        elif command == "expire":
+            shard.expire_tombstones(time.time_ns())
         else:
             shard.merge(full=command == "full merge")
 

@@ -7,7 +7,7 @@ import time
 from typing import TYPE_CHECKING
 
 from tests.model_based.conditions import EVERYTHING, Comparison, Junction, where
-from tests.model_based.reference import POLICIES, START, WEEK
+from tests.model_based.reference import POLICIES, START, WEEK, WEEKS
 from tests.model_based.system import DATABASE
 from tests.model_based.workload import MEASUREMENTS, Workload, line_of
 
@@ -16,16 +16,20 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from tests.model_based.conditions import Condition
-    from tests.model_based.reference import Dropped, Key, Reference
+    from tests.model_based.reference import Dropped, Fields, Key, Reference
     from tests.model_based.system import Node, System
     from tests.model_based.workload import Batch
 
 _WEIGHTS = {
-    "write": 14,
-    "write_many": 5,
+    "write": 12,
+    "write_many": 6,
+    "stream": 3,
     "overwrite": 6,
+    "change_type": 3,
+    "reuse_name": 3,
     "write_conflict": 1,
-    "delete_by_time": 4,
+    "delete_point": 1,
+    "delete_by_time": 3,
     "delete_by_tag": 2,
     "delete_by_value": 6,
     "drop_series": 1,
@@ -38,10 +42,27 @@ _WEIGHTS = {
     "undrop": 5,
     "flush": 5,
     "compact": 3,
+    "expire_tombstones": 1,
     "stop_and_start": 1,
     "kill_and_start": 1.5,
     "move_shards": 1.5,
 }
+_FOLLOW_UPS = {
+    "write_many": ("overwrite", "flush overwrite", "delete_by_value", "flush delete_by_time compact"),
+    "stream": ("delete_point", "delete_point", "delete_point delete_point", "overwrite"),
+    "change_type": ("delete_by_value", "delete_by_value", "rename"),
+    "reuse_name": ("delete_by_value", "delete_by_value", "delete_by_value delete_point"),
+    "flush": ("overwrite", "overwrite", "delete_point", "replace_field compact expire_tombstones"),
+    "drop_shard": (
+        "rename undrop delete_point",
+        "rename undrop drop_measurement",
+        "delete_by_value undrop",
+        "drop_measurement write undrop",
+        "kill_and_start delete_by_tag undrop",
+    ),
+    "drop_policy": ("delete_by_value undrop", "delete_point write undrop", "rename undrop delete_by_time"),
+}
+"""Sequences that often follow an operation and apply to the same points; independent choices rarely produce them."""
 _MAX_POINTS = 30_000
 _MAX_DELETED_BY_VALUE = 2_000
 """Each point that is deleted by value leaves a tombstone, and thousands of these make every later step slow."""
@@ -58,14 +79,24 @@ class Operations:
         self._workload = Workload(source, real_sizes=real_sizes)
         self._weights = {name: weight * source.choice((0.3, 1, 1, 2)) for name, weight in _WEIGHTS.items()}
         self._weights["write"] = _WEIGHTS["write"]
+        self._follow_ups = ["write", "write_many", "write"]
+        self._is_follow_up = False
+        self._recent: set[Key] = set()
+        """The points of the last write, drop or undrop."""
         self._replicas = min(2, len(system.nodes))
 
     def step(self) -> tuple[str, str]:
         """Apply one operation; return its name and the measurement that it changed."""
         while True:
-            (name,) = self._random.choices(list(self._weights), list(self._weights.values()))
+            self._is_follow_up = bool(self._follow_ups)
+            if self._is_follow_up:
+                name = self._follow_ups.pop(0)
+            else:
+                (name,) = self._random.choices(list(self._weights), list(self._weights.values()))
             measurement = getattr(self, name)()
             if measurement is not None:
+                if not self._is_follow_up and name in _FOLLOW_UPS and self._random.random() < 0.7:
+                    self._follow_ups = self._random.choice(_FOLLOW_UPS[name]).split()
                 return name, measurement
 
     def _node(self) -> Node:
@@ -74,13 +105,23 @@ class Operations:
     def _some_nodes(self) -> list[Node]:
         return self._random.choice((self._system.nodes, [self._node()]))
 
-    def _some_key(self) -> Key | None:
-        """Choose a live point; a week with few points is as likely as a week with many."""
-        groups: dict[tuple[str, str, int], list[Key]] = {}
-        for key in self._reference.points:
+    def _some_point(self, *, or_dropped: bool = False) -> tuple[Key, Fields] | None:
+        """Choose a point, preferably a recent one. A week with few points is as likely as a week with many."""
+        sets = self._reference.deletable() if or_dropped else [self._reference.points]
+        every = [point for points in sets for point in points.items()]
+        if self._is_follow_up or self._random.random() < 0.3:
+            names = {key.measurement for key in self._recent}
+            recent = [point for point in every if point[0] in self._recent]
+            every = recent or [point for point in every if point[0].measurement in names] or every
+        groups: dict[tuple[str, str, int], list[tuple[Key, Fields]]] = {}
+        for key, fields in every:
             name = key.measurement if key.measurement in MEASUREMENTS else ""
-            groups.setdefault((key.policy, name, key.week), []).append(key)
+            groups.setdefault((key.policy, name, key.week), []).append((key, fields))
         return self._random.choice(self._random.choice(list(groups.values()))) if groups else None
+
+    def _some_key(self, *, or_dropped: bool = False) -> Key | None:
+        point = self._some_point(or_dropped=or_dropped)
+        return point and point[0]
 
     # --- writes
 
@@ -98,7 +139,7 @@ class Operations:
 
     def _write(self, batch: Batch) -> str:
         conflict = self._reference.write(batch)
-        key = batch[0][0]
+        key, self._recent = batch[0][0], {key for key, _ in batch}
         self._system.write(self._node(), key.policy, [line_of(*point) for point in batch], conflict=conflict)
         return key.measurement
 
@@ -110,9 +151,34 @@ class Operations:
             return None
         return self._write(self._workload.large_batch(self._policy(), self._reference.points))
 
+    def stream(self) -> str:
+        """Write to one series point by point while a dashboard polls it, so that its rows lie in many small blocks."""
+        batches = self._workload.stream(self._policy(), self._reference.points)
+        key = batches[0][0][0]
+        for batch in batches:
+            self._write(batch)
+            self._system.execute(self._node(), f"SELECT count(value) FROM {key.policy}.{key.measurement}")
+        self._recent = {key for batch in batches for key, _ in batch}
+        return key.measurement
+
     def overwrite(self) -> str | None:
         key = self._some_key()
         return key and self._write(self._workload.overwrites(key.policy, self._reference.points))
+
+    def change_type(self) -> str | None:
+        """Write a field with a different type to another week, which is a conflict if that week has the field."""
+        if (point := self._some_point()) is None:
+            return None
+        key, fields = point
+        name = "value" if "value" in fields else next(iter(fields))
+        key = key._replace(time=START + self._random.randrange(WEEKS) * WEEK)
+        return self._write(self._workload.other_type(key, name, fields[name]))
+
+    def reuse_name(self) -> str:
+        """Write a point with the string field ``state``, after a point that has a tag of that name or lacks it."""
+        other, point = self._workload.points_sharing_a_name(self._policy(), self._policy(), self._reference.points)
+        self._write(other)
+        return self._write(point)
 
     def write_conflict(self) -> str | None:
         if (key := self._some_key()) is None:
@@ -144,6 +210,8 @@ class Operations:
         )
         if matching != otherwise or (names & contested and sum(map(len, matching or ())) > _MAX_DELETED_BY_VALUE):
             return None
+        if matching and len(matching[0]) > len(reference.points) / 3 and self._random.random() < 0.8:
+            return None  # so that data accumulates
         self._system.execute(self._node(), f"{verb} FROM {source}{where(condition)}", rejected=matching is None)
         if matching is not None:
             reference.delete(matching)
@@ -153,23 +221,27 @@ class Operations:
         parts = [other() for other in others if self._random.random() < 0.3]
         return Junction("AND", (condition, *parts)) if parts else condition
 
+    def delete_point(self) -> str | None:
+        key = self._some_key(or_dropped=True)
+        return key and self._delete("DELETE", key, Comparison("time", "=", key.time), regex=False)
+
     def delete_by_time(self) -> str | None:
-        if (key := self._some_key()) is None:
+        if (key := self._some_key(or_dropped=True)) is None:
             return None
         condition = self._narrowed(self._workload.time_condition(key), lambda: self._workload.tag_condition(key))
         return self._delete("DELETE", key, condition)
 
     def delete_by_tag(self) -> str | None:
-        if (key := self._some_key()) is None:
+        if (key := self._some_key(or_dropped=True)) is None:
             return None
         return self._delete(
             "DELETE", key, self._workload.tag_condition(key) if self._random.random() < 0.9 else EVERYTHING
         )
 
     def delete_by_value(self) -> str | None:
-        if (key := self._some_key()) is None:
+        if (point := self._some_point(or_dropped=True)) is None:
             return None
-        workload, fields = self._workload, self._reference.points[key]
+        workload, (key, fields) = self._workload, point
         condition = workload.value_condition(fields)
         if self._random.random() < 0.2:
             other = self._random.choice((workload.value_condition(fields), workload.tag_condition(key)))
@@ -178,7 +250,7 @@ class Operations:
         return self._delete("DELETE", key, condition)
 
     def drop_series(self) -> str | None:
-        key = self._some_key()
+        key = self._some_key(or_dropped=True)
         return key and self._delete("DROP SERIES", key, self._workload.tag_condition(key))
 
     def replace_field(self) -> str | None:
@@ -199,7 +271,7 @@ class Operations:
         return self._write(self._workload.other_type(key, name, value))
 
     def drop_measurement(self) -> str | None:
-        if (key := self._some_key()) is None:
+        if (key := self._some_key(or_dropped=True)) is None:
             return None
         self._system.execute(self._node(), f"DROP MEASUREMENT {key.measurement}")
         self._reference.drop_measurement(key.measurement)
@@ -216,7 +288,7 @@ class Operations:
     # --- drops that can be undone
 
     def _drop(self, node: Node, statement: str, entry: Dropped) -> None:
-        before = self._system.dropped_ids(node)
+        before, self._recent = self._system.dropped_ids(node), set(entry.points)
         self._system.execute(node, statement)
         (entry.id,) = self._system.dropped_ids(node) - before
 
@@ -262,11 +334,12 @@ class Operations:
         entries = [entry for entry in self._reference.dropped if self._reference.can_undrop(entry)]
         if not entries:
             return None
-        node, entry = self._node(), self._random.choice(entries)
+        node, entry = self._node(), entries[-1] if self._is_follow_up else self._random.choice(entries)
         if entry.kind == "database":
             self._reference.dropped[:] = [entry]
             self._free_unknown(node)
         measurement = next((key.measurement for key in entry.points), "")
+        self._recent = set(entry.points)
         self._system.execute(node, f"UNDROP {entry.id}")
         self._reference.undrop(entry)
         # UNDROP drops whatever had replaced the object, after copying its points.
@@ -289,6 +362,16 @@ class Operations:
         for node in self._some_nodes():
             self._system.maintain(node, command)
         return ""
+
+    def expire_tombstones(self) -> str | None:
+        """Drop tombstones, as the daemon does an hour after a delete, once neither files nor the WAL need them."""
+        if not self._reference.points:
+            return None
+        self._system.restart(self._system.nodes, kill=False)
+        for command in ("flush", "purge", "expire"):
+            for node in self._system.nodes:
+                self._system.maintain(node, command)
+        return self.stop_and_start() if self._random.random() < 0.5 else ""
 
     def stop_and_start(self) -> str:
         self._system.restart(self._some_nodes(), kill=False)

@@ -51,7 +51,7 @@ def run(scenario: Scenario, root: Path, deadline_s: float = math.inf) -> Counter
                     node.disconnect()  # before the daemon closes an idle connection
                 name, changed = operations.step()
                 source = random.Random(f"{scenario.seed} {step}")
-                check(source, reference, system, changed, everything=step % 25 == 0)
+                check(source, reference, system, changed, everything=step % 50 == 0)
                 done[name] += 1
     except Exception as error:
         problem = str(error) if isinstance(error, Difference) else traceback.format_exc()

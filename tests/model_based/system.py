@@ -96,7 +96,7 @@ class System:
             raise Difference(f"the write returned {status} {response.decode()}")
 
     def maintain(self, node: Node, command: str) -> None:
-        """Run ``flush``, ``merge``, ``full merge`` or ``purge`` on every shard of a node."""
+        """Run ``flush``, ``merge``, ``full merge``, ``purge`` or ``expire`` on every shard of a node."""
         self.trace.append(f"  {node}: {command}")
         with socket.create_connection((node.host, node.maintenance_port), TIMEOUT_S) as connection:
             connection.sendall(f"{command}\n".encode())

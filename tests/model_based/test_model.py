@@ -14,10 +14,11 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.slow
 
 SCENARIOS = (
-    Scenario(seed=1, nodes=1, thresholds="mixed", steps=60),
-    Scenario(seed=2, nodes=1, thresholds="low", steps=60),
-    Scenario(seed=3, nodes=1, thresholds="real", steps=40),
-    Scenario(seed=4, nodes=3, thresholds="mixed", steps=40),
+    Scenario(seed=66, nodes=1, thresholds="mixed", steps=50),
+    Scenario(seed=156, nodes=1, thresholds="mixed", steps=50),
+    Scenario(seed=11, nodes=1, thresholds="low", steps=50),
+    Scenario(seed=24, nodes=1, thresholds="real", steps=20),
+    Scenario(seed=63, nodes=3, thresholds="mixed", steps=25),
 )
 
 

@@ -17,8 +17,8 @@ MEASUREMENTS = ("pump", "room", "tank")
 WORDS = ("ok", "fault", "idle")
 """The values of string fields, and of the tag ``state``. ``state`` is also a field."""
 _USUAL_TYPES = {"value": "float", "n": "integer", "status": "string", "alarm": "boolean", "state": "string"}
-_SIZES = (3, 7, 9, 15, 17, 31, 33, 63, 65, 130, 255, 257)
-_REAL_SIZES = (*_SIZES, 1000, 1025, 2049, 4000, 4097, 16_385)
+_SIZES = (3, 5, 7, 9, 15, 17, 31, 33, 65, 130)
+_REAL_SIZES = (9, 17, 33, 65, 255, 257, 1000, 1025, 2049, 4000, 4097, 16_385, 66_000)
 _MAX_COLUMNS = 1025
 _MAX_MEASUREMENTS = 33
 
@@ -41,15 +41,15 @@ class Workload:
         self.measurements = MEASUREMENTS[: source.choice((1, 2, 2, 3))]
         self._weeks = source.choice((1, 2, 4, WEEKS, WEEKS))
         self._hosts = source.choice((["a"], ["a", "b"], ["a", "b", "c", ""]))
-        self._type_changes = source.choice((0.0, 0.2, 0.5))
+        self._type_changes = source.choice((0.05, 0.3, 0.5))
         self._shares = {
             "value": source.choice((0.7, 1.0)),
             "n": source.choice((0.0, 0.5, 1.0)),
             "status": source.choice((0.2, 0.6)),
             "alarm": source.choice((0.02, 0.2)),
-            "state": source.choice((0.0, 0.1, 0.3)),
+            "state": source.choice((0.05, 0.1, 0.3)),
         }
-        self._state_tags = source.choice((0.0, 0.2, 0.5))
+        self._state_tags = source.choice((0.05, 0.2, 0.5))
         self._types: dict[GroupField, str] = {}
 
     # --- points
@@ -98,6 +98,15 @@ class Workload:
             self._random.shuffle(keys)
         return [(key, self._fields(key, shares)) for key in keys]
 
+    def stream(self, policy: str, points: Points) -> list[Batch]:
+        """Consecutive points of one series, one per batch; one batch also carries a point that was delayed."""
+        self._types = group_types(points)
+        tags = (("id", f"s{self._random.randrange(100)}"),)
+        first = Key(policy, self._random.choice(self.measurements), tags, START + self._week() * WEEK + 7200)
+        batches = [[first._replace(time=first.time + 60 * row)] for row in range(self._random.choice((3, 5, 10, 12)))]
+        self._random.choice(batches[1:]).append(first._replace(time=first.time + 30))
+        return [[(key, self._fields(key, {})) for key in keys] for keys in batches]
+
     def overwrites(self, policy: str, points: Points) -> Batch:
         """Existing points: repeated exactly, or with new values for some fields. A point may occur twice."""
         self._types = group_types(points)
@@ -108,6 +117,14 @@ class Workload:
             return [(key, points[key]) for key in keys]
         shares = self._field_shares()
         return [(key, self._fields(key, shares)) for key in keys]
+
+    def points_sharing_a_name(self, policy: str, other_policy: str, points: Points) -> tuple[Batch, Batch]:
+        """A point in ``other_policy`` that may have the tag ``state``, and a point in ``policy`` with that field."""
+        self._types = group_types(points)
+        key = Key(policy, self._random.choice(self.measurements), (("host", "a"),), self._time(self._week()))
+        tags = self._random.choice((key.tags, (*key.tags, ("state", self._random.choice(WORDS)))))
+        other = key._replace(policy=other_policy, tags=tags, time=self._time(key.week))
+        return [(other, self._fields(other, {}))], [(key, self._fields(key, {"state": 1.0}))]
 
     def other_type(self, key: Key, name: str, value: Value) -> Batch:
         """A point in the same shard group in which a field has a different type."""
@@ -161,8 +178,9 @@ class Workload:
         return Comparison(name, operator, literal, self._random.choice(("", "tag")) if name == "state" else "")
 
     def value_condition(self, fields: Fields) -> Condition:
-        name = self._random.choice(list(fields))
+        names = list(fields)
+        (name,) = self._random.choices(names, [3 if name in ("status", "state") else 1 for name in names])
         value = fields[name] if self._random.random() < 0.8 else self._value(self._random.choice(TYPES))
-        operators = {"string": ("=", "!=", "!=", "=~", "!~"), "boolean": ("=", "!=")}
+        operators = {"string": ("=", "=", "!=", "!=", "!=", "=~", "!~", "!~"), "boolean": ("=", "!=")}
         operator = self._random.choice(operators.get(type_of(value), ("=", "=", "!=", "<", "<=", ">", ">=")))
-        return Comparison(name, operator, value, self._random.choice(("", "field")) if name == "state" else "")
+        return Comparison(name, operator, value, self._random.choice(("", "", "field")) if name == "state" else "")
