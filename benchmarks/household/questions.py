@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -24,6 +25,15 @@ class Question:
         """The statement of one repetition."""
         number = (7 + 13 * turn) % workload.hosts
         return self.statement.format(item=item_name(number - 2 if number % 10 > 7 else number))
+
+    def comparable(self, answer: bytes) -> bytes:
+        """Remove the items without numbers from a result for all items, because InfluxDB 1.x omits them."""
+        if not self.statement.endswith("FROM /.*/"):
+            return answer
+        document = json.loads(answer)
+        for result in document["results"]:
+            result["series"] = [one for one in result.get("series", ()) if not one["name"].endswith(("8", "9"))]
+        return json.dumps(document).encode()
 
 
 def household_questions(workload: Workload) -> list[Question]:

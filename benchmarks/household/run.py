@@ -162,7 +162,7 @@ class Run:
                     answer = system.get_result(connection, path, name)
                     taken_ms.append((time.perf_counter() - asked_s) * 1e3)
                     if turn == 0:
-                        self.answers.setdefault(name, {})[system.name] = answer
+                        self.answers.setdefault(name, {})[system.name] = question.comparable(answer)
                     if time.perf_counter() - began_s > self.plan.budget_s:
                         break
         except TimeoutError:

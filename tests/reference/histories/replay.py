@@ -73,7 +73,7 @@ class Replay:
             for statement in step.statements if isinstance(step, Ask) else (step.statement,):
                 ours, theirs = self.pair.ask(statement, db=self.database)
                 is_expected = is_intended(statement, ours, theirs) or _PANIC in theirs.body
-                if isinstance(step, Ask) and step.is_typed:
+                if isinstance(step, Ask) and step.is_typed and statement.startswith("SELECT"):
                     is_expected = is_expected or includes_other_types(ours, theirs)
                 if found := "" if is_expected else difference(ours, theirs):
                     yield f"{statement}\n    {found}"
@@ -96,7 +96,7 @@ def running_replay(directory: Path) -> Iterator[Replay]:
     """Start both servers with an empty database; skips the test without influxd."""
     (directory / "influxd").mkdir(parents=True)
     with influxd(directory / "influxd") as server:
-        daemon = Daemon(directory / "dsdbd", settings=SETTINGS)
+        daemon = Daemon(directory / "dsdbd", settings=SETTINGS, monitored=False)
         pair = Pair(Connection(daemon.host, daemon.http_port), Connection(server.host, server.port))
         try:
             daemon.start()

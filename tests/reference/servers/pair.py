@@ -106,7 +106,7 @@ def running_pair(directory: Path) -> Iterator[Pair]:
     """Start both servers with their files under ``directory`` and write the dataset; skips the test without influxd."""
     (directory / "influxd").mkdir(parents=True)
     with influxd(directory / "influxd") as server:
-        daemon = Daemon(directory / "dsdbd", settings=dsdbd_settings(auth=False))
+        daemon = Daemon(directory / "dsdbd", settings=dsdbd_settings(auth=False), monitored=False)
         pair = Pair(Connection(daemon.host, daemon.http_port), Connection(server.host, server.port))
         try:
             daemon.start()

@@ -131,7 +131,7 @@ def includes_other_types(ours: Answer, theirs: Answer) -> bool:
             title.startswith("count") or isinstance(cell, str | bool)
             for row in series["values"]
             for title, cell in zip(series["columns"], row, strict=True)
-            if title in ("count", "first", "last", "mode") or title.endswith("value")
+            if title not in ("time", "item", "room", "topic", "host")  # the tags of the histories
         )
 
     return all(key in own and (same(own[key], series) or may_differ(own[key])) for key, series in others.items())

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from tests.live.daemons import Answer
 from tests.reference.statements.intended import (
     Intended,
@@ -25,6 +27,7 @@ _SUBQUERIES = "tests/query/test_subqueries_against_influxd.py"
 _SHOW = "tests/reference/test_show_and_ddl.py"
 _USERS = "tests/reference/test_reference_http_users.py"
 _MIXED_TYPES = "tests/live/coordinator/test_mixed_field_types.py"
+_NO_OPERATION = b"must contain at least one variable|incompatible types"
 _CQ = "tests/live/services/test_continuous_queries.py"
 
 INTENDED: tuple[Intended, ...] = (
@@ -81,6 +84,12 @@ INTENDED: tuple[Intended, ...] = (
         r".",
         "select mean(s) from cpu",
         same_error_without_go_names,
+    ),
+    Intended(
+        "arithmetic on incompatible constants, such as `'x' + 10`",
+        r"^select",
+        "select 'x' + 10 from cpu",
+        lambda ours, theirs: b"on two literals" in theirs.body and re.search(_NO_OPERATION, ours.body) is not None,
     ),
     Intended("a name that has different types in the measurements of FROM", proof=_MIXED_TYPES),
     Intended("`count()` of a field whose type changed", proof=_MIXED_TYPES),
