@@ -18,7 +18,7 @@ from tests.model_based.thresholds import choose_thresholds
 if TYPE_CHECKING:
     from pathlib import Path
 
-_LOG_LINES = 40
+_LOG_LINES = 80
 
 
 class Scenario(NamedTuple):
@@ -65,7 +65,9 @@ def _logged_errors(root: Path) -> list[str]:
     """Return the last traceback in the log of each node."""
     lines = []
     for path in sorted(root.glob("*/log")):
-        _, marker, rest = path.read_text().rpartition("Traceback")
+        _, marker, rest = path.read_text().rpartition("Traceback (most recent call last)")
         if marker:
-            lines += [f"log of {path.parent.name}:", *(marker + rest).splitlines()[:_LOG_LINES]]
+            # The daemon logs a traceback as a JSON string; the interpreter prints one as plain text.
+            text = rest if rest.startswith(":\n") else rest.splitlines()[0].replace("\\n", "\n").replace('\\"', '"')
+            lines += [f"log of {path.parent.name}:", *(marker + text).splitlines()[:_LOG_LINES]]
     return lines

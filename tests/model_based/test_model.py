@@ -11,7 +11,7 @@ from tests.model_based.run import Scenario, run
 if TYPE_CHECKING:
     from pathlib import Path
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 SCENARIOS = (
     Scenario(seed=66, nodes=1, thresholds="mixed", steps=50),
