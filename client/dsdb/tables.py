@@ -10,6 +10,9 @@ import pyarrow as pa
 from dsdb.connection import Answer
 from dsdb.errors import Error
 
+_FIELD_TYPES = {pa.string(): (1, "_string"), pa.bool_(): (2, "_boolean")}
+"""The rank and the column suffix of the field types that are not numbers."""
+
 
 def batches_of(answer: Answer) -> Generator[Any, None, None]:
     """The record batches of an answer, which has an Arrow stream for each statement and set of columns.
@@ -48,11 +51,31 @@ def joined(batches: Sequence[Any]) -> Any:
     if all(batch.schema == batches[0].schema for batch in batches):
         return pa.Table.from_batches(batches)
     try:
-        return pa.concat_tables([pa.Table.from_batches([batch]) for batch in batches], promote_options="permissive")
+        return pa.concat_tables(_with_one_type_per_column(batches), promote_options="permissive")
     except pa.ArrowException as error:
         raise Error(
             f"a column has another type in a part of the answer; batches() gives the parts ({error})"
         ) from error
+
+
+def _with_one_type_per_column(batches: Sequence[Any]) -> list[Any]:
+    """Return a table for each batch, with separate columns for the incompatible types of a field.
+
+    Numbers keep the name of the field, or strings if there are no numbers. The other values get a suffix.
+    """
+    ranks: dict[str, int] = {}
+    for field in (field for batch in batches for field in batch.schema):
+        rank, _ = _FIELD_TYPES.get(field.type, (0, ""))
+        ranks[field.name] = min(rank, ranks.get(field.name, rank))
+
+    def column_name(field: Any) -> str:
+        rank, suffix = _FIELD_TYPES.get(field.type, (0, ""))
+        name: str = field.name
+        while rank > ranks[field.name] and name in ranks:
+            name += suffix
+        return name
+
+    return [pa.Table.from_batches([batch]).rename_columns(list(map(column_name, batch.schema))) for batch in batches]
 
 
 def rows_of(table: Any) -> list[dict[str, Any]]:

@@ -53,6 +53,18 @@ def many(rows: int) -> pl.DataFrame:
     )
 
 
+def test_incompatible_types_of_a_field_get_separate_columns(node: Daemon, db: dsdb.Client) -> None:
+    assert node.write('item_a v=true 1\nitem_b v=1.5 1\nitem_c v="on" 1', db="weather", **LOGIN).status == 204
+    rows = db.influxql("SELECT v FROM /^item_/").rows()
+    assert [(row["measurement"], row["v"], row["v_string"], row["v_boolean"]) for row in rows] == [
+        ("item_a", None, None, True),
+        ("item_b", 1.5, None, None),
+        ("item_c", None, "on", None),
+    ]
+    for name in "abc":
+        node.query(f"DROP MEASUREMENT item_{name}", db="weather", **LOGIN)
+
+
 def test_a_frame_comes_back(node: Daemon, db: dsdb.Client) -> None:
     frame = many(30_000)
     db.write(frame, measurement="air", tags=["city"])
