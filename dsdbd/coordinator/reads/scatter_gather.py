@@ -275,7 +275,7 @@ class ScatterGather:
             if not error.message.startswith(_UNKNOWN_KIND):
                 raise
             raise ShardUnavailable(
-                f"{peer.tcp_addr} has an older version of DSDB, which does not give rows for SQL; upgrade it first"
+                f"{peer.tcp_addr} runs DSDB 0.1.0, which cannot serve SQL or deletes by value; upgrade it first"
             ) from error
 
     async def _complete_for_quorum(

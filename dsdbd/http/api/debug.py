@@ -92,11 +92,11 @@ def _node_files(config: Config) -> dict[str, str]:
 
 
 def _seconds(text: str) -> int:
-    """For how many seconds requests are counted. Raises RequestError in the words of InfluxDB 1.x."""
+    """For how many seconds requests are counted. Raises RequestError."""
     if not text:
         return _DEFAULT_S
     if not (text.isascii() and text.removeprefix("-").isdigit() and len(text) < 18):
-        raise RequestError(f'strconv.ParseInt: parsing "{text}": invalid syntax')
+        raise RequestError(f'invalid value "{text}" for parameter "seconds": must be an integer')
     if int(text) > _LONGEST_S:
         raise RequestError(f"exceeded maximum interval time: {int(text)}s > 6h")
     return max(int(text), 0)
