@@ -250,7 +250,8 @@ class ManyRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Request for rows of many measurements: of series that match ``predicate``, within inclusive times.
 
     ``types``: of the fields to read, by name; a value that does not convert into the type is missing. Only rows with a
-    value are given. ``edge``: as in ``ScanRequest``, where one field is read.
+    value are given. ``edge``: as in ``ScanRequest``, where one field is read. ``any_type``: fields whose values of
+    other types are returned as well, in pieces of their own.
     """
 
     measurements: Sequence[str]
@@ -259,6 +260,7 @@ class ManyRequest(msgspec.Struct, frozen=True, kw_only=True):
     min_ns: int
     max_ns: int
     edge: Edge | None = None
+    any_type: AbstractSet[str] = frozenset()
 
 
 class Extent(msgspec.Struct, frozen=True):

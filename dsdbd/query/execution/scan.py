@@ -101,6 +101,7 @@ class ScannedRows(msgspec.Struct, frozen=True):
             min_ns=lower,
             max_ns=upper,
             edge=_edge(plan, len(types)),
+            any_type={call.ref.name for call in plan.calls if call.any_type} & types.keys(),
         )
         pieces, left = reader.scan_many(request)
         found = []

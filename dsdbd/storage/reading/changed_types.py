@@ -10,7 +10,7 @@ import numpy as np
 
 from dsdbd.model.columns import Bools
 from dsdbd.model.field_type import FieldType, field_of, wider_type
-from dsdbd.model.scan import Extent, MeasurementSummary, Piece, ScanRequest
+from dsdbd.model.scan import Extent, ManyRequest, MeasurementSummary, Piece, ScanRequest
 
 _NUMBERS = {FieldType.FLOAT, FieldType.INTEGER}
 
@@ -38,6 +38,15 @@ def with_all_keys(request: ScanRequest, changed: Mapping[str, Mapping[str, Field
     kinds = {kind for field in request.fields for kind in changed.get(field, {}).values()}
     # The newest value may be a text that a query for numbers does not count.
     return msgspec.structs.replace(request, fields=keys, edge=request.edge if kinds <= _NUMBERS else None)
+
+
+def of_other_types(request: ManyRequest) -> Iterator[ManyRequest]:
+    """Yield requests for the values of the ``any_type`` fields that do not convert to the requested type."""
+    for field in sorted(request.any_type):
+        requested = request.types[field]
+        for kind in (FieldType.FLOAT, FieldType.STRING, FieldType.BOOLEAN):
+            if kind is not requested and not {kind, requested} <= _NUMBERS:
+                yield msgspec.structs.replace(request, types={field: kind})
 
 
 def of_one_type(piece: Piece, changed: Mapping[str, Mapping[str, FieldType]]) -> Iterator[Piece]:

@@ -321,7 +321,8 @@ class ShardSet:
             left |= dict.fromkeys(changed.intersection(request.measurements), within)
             names = [name for name in request.measurements if name not in changed]
             request = msgspec.structs.replace(request, measurements=names)
-        pieces = [piece for table in tables if (piece := table.values.scan(request)) is not None]
+        requests = [request, *changed_types.of_other_types(request)]
+        pieces = [piece for table in tables for one in requests if (piece := table.values.scan(one)) is not None]
         return pieces, left
 
     def _is_small(self, measurement: str) -> bool:

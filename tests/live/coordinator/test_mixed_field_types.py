@@ -161,3 +161,18 @@ def test_too_many_combinations_of_types_are_rejected(nodes: list[Daemon]) -> Non
     )
     assert "combinations of types" in result(nodes[-1], "SELECT * FROM /^many_/", db="e")["error"]
     assert len(result(nodes[-1], "SELECT f0, f1 FROM /^many_/", db="e")["series"]) == MAX_TYPE_COMBINATIONS + 1
+
+
+def test_count_of_many_measurements_includes_shards_that_have_only_an_earlier_type(nodes: list[Daemon]) -> None:
+    """A node that holds only the strings of a field cannot know from its own shards that the type has changed."""
+    names = [f"early{number:02}" for number in range(40)]
+    write(nodes[0], *(f'{name} value="off" {10 + week * WEEK_S}' for name in names for week in (0, 1)))
+    # So many values get files of their own, which the scan of small measurements does not read.
+    write(nodes[0], *(f"early00 value=1 {2 * WEEK_S + 10 + at}" for at in range(5_000)))
+    for node in nodes:
+        found = result(node, "SELECT count(value) FROM /^early/", db="e")["series"]
+        assert [one["values"][0][1] for one in found] == [5_002] + [2] * 39
+    write(nodes[0], *(f"{name} value=1 {3 * WEEK_S + 10 + at}" for name in names for at in range(5_000)))
+    for node in nodes:
+        found = result(node, "SELECT count(value) FROM /^early/", db="e")["series"]
+        assert [one["values"][0][1] for one in found] == [10_002] + [5_002] * 39
