@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import itertools
+import json
 from collections.abc import Iterator
 
 import pytest
 
 from tests.live.coordinator.test_writes_during_failures import create
-from tests.live.daemons import Cluster, Daemon
+from tests.live.daemons import Cluster, Daemon, request
 
 pytestmark = [pytest.mark.slow]
 WEEK_S = 7 * 86_400
@@ -156,3 +157,12 @@ def test_rename_rejects_a_name_that_has_points_in_another_retention_policy(db: D
     db.write("room v=2 1", rp="years")
     assert "has points already" in db.error("ALTER MEASUREMENT pump RENAME TO room")
     assert db.values("SELECT v FROM pump") == [1]
+
+
+def test_v2_delete_does_not_read_a_field_as_an_absent_tag(db: Database) -> None:
+    db.write('m v=1,status="a" 1', "m v=2 2", "m,host=a v=3 3")
+    for name, left in (("status", [1, 2, 3]), ("host", [3])):
+        body = {"start": "1970-01-01T00:00:00Z", "stop": "1971-01-01T00:00:00Z", "predicate": f'{name}=""'}
+        url = db.nodes[0].url("/api/v2/delete", bucket=db.name)
+        assert request("POST", url, json.dumps(body).encode()).status == 204
+        assert db.values("SELECT v FROM m") == left

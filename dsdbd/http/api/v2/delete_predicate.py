@@ -47,7 +47,8 @@ def deletion(order: DeleteOrder) -> ast.Delete:
         if name == _MEASUREMENT:
             measurements.add(value)
         else:
-            equals = ast.BinaryExpr("=", ast.VarRef(name, "tag"), ast.StringLiteral(value))
+            # An empty value matches every series without the tag, which must not happen if the name is a field.
+            equals = ast.BinaryExpr("=", ast.VarRef(name, "tag" if value else None), ast.StringLiteral(value))
             condition = ast.BinaryExpr("AND", condition, equals)
     if len(measurements) > 1:
         raise RequestError(f"delete - no point has several measurements; send a request for each: {order.predicate}")
