@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
     from dsdbd.coordinator.writes.field_types import DroppedPoints
     from dsdbd.coordinator.writes.points_writer import PointsWriter
+    from dsdbd.query.schema import Schemas
 
 TIME = "time"
 
@@ -82,7 +83,7 @@ class SelectInto(msgspec.Struct, frozen=True):
         for part in self._by_group(named):
             statements = [part]
             if len(named.sources) > 1 or any(isinstance(one, ast.Measurement) and one.regex for one in named.sources):
-                statements = query.divide_by_types(part, await self.reads.schemas(part, now_ns, cancelled))
+                statements = _divided(part, await self.reads.schemas(part, now_ns, cancelled), now_ns)
             for one in statements:
                 written += await self._copy(one, target, now_ns, cancelled)
         return written
@@ -134,6 +135,32 @@ class SelectInto(msgspec.Struct, frozen=True):
             self.refused.extend(dropped)
         elif dropped:
             raise PartialWrite(f"partial write: {dropped[0].reason} dropped={sum(drop.count for drop in dropped)}")
+
+
+def _divided(select: ast.Select, schemas: Schemas, now_ns: int) -> list[ast.Select]:
+    """Divide a statement so that every measurement is copied with its own field types.
+
+    Measurements that cannot be read alone, such as measurements of strings with ``mean(value)``, are read together with
+    other measurements. They then contribute the columns that they have, as in a plain SELECT.
+    """
+
+    def is_valid(statement: ast.Select) -> bool:
+        try:
+            query.plan_by_types(statement, schemas, now_ns)
+        except RequestError:
+            return False
+        return True
+
+    parts = query.divide_by_types(select, schemas)
+    if len(parts) == 1:
+        return parts
+    valid = [part for part in parts if is_valid(part)]
+    remaining = tuple(source for part in parts if part not in valid for source in part.sources)
+    for position, part in enumerate(valid):
+        merged = replace(part, sources=(*part.sources, *remaining))
+        if not remaining or is_valid(merged):
+            return [*valid[:position], merged, *valid[position + 1 :]]
+    return [select]
 
 
 def within(select: ast.Select, min_ns: int, max_ns: int) -> ast.Select:

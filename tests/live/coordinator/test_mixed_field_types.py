@@ -176,3 +176,13 @@ def test_count_of_many_measurements_includes_shards_that_have_only_an_earlier_ty
     for node in nodes:
         found = result(node, "SELECT count(value) FROM /^early/", db="e")["series"]
         assert [one["values"][0][1] for one in found] == [10_002] + [5_002] * 39
+
+
+def test_select_into_downsamples_the_numbers_next_to_strings(nodes: list[Daemon]) -> None:
+    write(nodes[0], "raw_a value=1.5,n=1i 1", 'raw_b value="on",n=2i 1', "raw_c value=3i,n=3i 1")
+    nodes[0].query("CREATE RETENTION POLICY hourly ON e DURATION INF REPLICATION 1")
+    into = "SELECT max(value), sum(n) INTO hourly.:MEASUREMENT FROM /^raw_/"
+    assert nodes[0].query(into, db="e")["results"][0]["series"][0]["values"][0][1] == 3
+    found = result(nodes[0], "SELECT max, sum FROM hourly./^raw_/", db="e")["series"]
+    assert [one["values"][0][1:] for one in found] == [[1.5, 1], [None, 2], [3, 3]]
+    assert nodes[0].rows("SHOW FIELD KEYS FROM hourly.raw_c", db="e") == [["max", "integer"], ["sum", "integer"]]
