@@ -13,9 +13,10 @@ import structlog
 from dsdbd.coordinator.reads.read_options import ReadLevel, ReadOptions
 from dsdbd.coordinator.statements.select_into import SelectInto
 from dsdbd.coordinator.writes.delete_targets import DeleteTargets
+from dsdbd.coordinator.writes.field_types import split_fields
 from dsdbd.errors import DSDBError, NotFound, RequestError
 from dsdbd.influxql import ast
-from dsdbd.meta.commands import DropMeasurementSchema
+from dsdbd.meta.commands import CreateFields, DropMeasurementSchema
 from dsdbd.meta.state import lookups
 from dsdbd.model.field_type import FieldType, field_of
 
@@ -51,11 +52,23 @@ async def alter_measurement(statement: ast.AlterMeasurement, context: StatementC
             raise RequestError(f'measurement "{statement.new_name}" has points already; nothing was renamed')
         await _copy(statement, concerned, version, context)
     for policy in concerned:
+        await _keep_former_fields(statement, policy, context)
         await context.services.deleter.delete_older(policy, statement.name, version)
     # The field types are still needed if clients keep writing the old name, or if UNDROP can restore points under it.
     is_restorable = any(lookups.restorable_policies(context.node.metadata.state, database))
     if not is_restorable and not await _has_points(statement.name, concerned, context):
         await context.node.metadata.propose(DropMeasurementSchema(database, statement.name))
+
+
+async def _keep_former_fields(
+    statement: ast.AlterMeasurement, policy: RetentionPolicy, context: StatementContext
+) -> None:
+    """Register the fields without values under the new name too, so that a delete does not take them for tags."""
+    metadata, database = context.node.metadata, context.database_or(None)
+    fields = {key: kind for key, kind in (policy.schema.get(statement.name) or {}).items() if field_of(key) == key}
+    current = lookups.policy(metadata.state, database, policy.name)
+    for unknown in split_fields(lookups.unknown_fields(current, {statement.new_name: fields})):
+        await metadata.propose(CreateFields(database, policy.name, unknown))
 
 
 async def _has_points(name: str, policies: list[RetentionPolicy], context: StatementContext) -> bool:

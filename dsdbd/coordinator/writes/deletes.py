@@ -25,7 +25,7 @@ from dsdbd.coordinator.clock_agreement import clock_problem
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.writes.delete_targets import DeleteTargets
 from dsdbd.decoding import decode_json
-from dsdbd.errors import DSDBError, NoLeader, NotOwner, OutcomeUnknown, RequestError, Unavailable
+from dsdbd.errors import DSDBError, NoLeader, NotOwner, OutcomeUnknown, RequestError, ShardUnavailable, Unavailable
 from dsdbd.influxql import ast
 from dsdbd.influxql.where import split_by_time
 from dsdbd.limits import MAX_TOMBSTONE_BYTES
@@ -114,8 +114,15 @@ class Deleter:
         # The version is chosen before the points are looked up, so a point that is written from now on is kept.
         version = await self._clock.next_reserved()
         targets = DeleteTargets(self._reader, owner, cancelled or Cancellation())
+        try:
+            deletions = await targets.find(policies, statement, now_ns)
+        except ShardUnavailable as error:
+            raise ShardUnavailable(
+                "nothing was deleted: a condition on fields is evaluated at a majority of the owners of each shard, "
+                f"and {error.message}; repeat the statement when the owners are available"
+            ) from error
         work: dict[int, list[Tombstone]] = {}
-        for one, found in await targets.find(policies, statement, now_ns):
+        for one, found in deletions:
             add_tombstones(work, one, found, version)
         await self._delete_at_owners(work, version)
 

@@ -166,3 +166,11 @@ def test_v2_delete_does_not_read_a_field_as_an_absent_tag(db: Database) -> None:
         url = db.nodes[0].url("/api/v2/delete", bucket=db.name)
         assert request("POST", url, json.dumps(body).encode()).status == 204
         assert db.values("SELECT v FROM m") == left
+
+
+def test_a_field_without_values_is_not_read_as_a_tag_after_a_rename(db: Database) -> None:
+    db.write('m status="bad" 1', "m v=1 2")
+    db.run(
+        "DELETE FROM m WHERE status != 'ok'", "ALTER MEASUREMENT m RENAME TO n", "DELETE FROM n WHERE status != 'ok'"
+    )
+    assert db.values("SELECT v FROM n") == [1]
