@@ -29,7 +29,7 @@ _FILTERS = (
     Comparison("host", "=", "a"),
     Comparison("host", "!~", "^(b|c)$"),
     Comparison("id", "=~", "^[1-3]"),
-    Comparison("id", "=", "2"),
+    Junction("OR", tuple(Comparison("id", "=", value) for value in ("0", "4", "12"))),
     Comparison("state", "=", "ok"),
     Comparison("state", "!=", "ok", "tag"),
     Comparison("status", "!=", "ok"),

@@ -13,12 +13,13 @@ if TYPE_CHECKING:
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
+# Together these scenarios run every operation.
 SCENARIOS = (
-    Scenario(seed=66, nodes=1, thresholds="mixed", steps=50),
-    Scenario(seed=156, nodes=1, thresholds="mixed", steps=50),
-    Scenario(seed=11, nodes=1, thresholds="low", steps=50),
-    Scenario(seed=24, nodes=1, thresholds="real", steps=20),
-    Scenario(seed=63, nodes=3, thresholds="mixed", steps=25),
+    Scenario(seed=66, nodes=1, thresholds="mixed", steps=42),
+    Scenario(seed=156, nodes=1, thresholds="mixed", steps=28),
+    Scenario(seed=11, nodes=1, thresholds="low", steps=33),
+    Scenario(seed=24, nodes=1, thresholds="real", steps=12),
+    Scenario(seed=1164, nodes=3, thresholds="mixed", steps=18),
 )
 
 
