@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
 
 _COMMIT_TIMEOUT_S = 5.0
+_LEADER_CHECK_S = 0.5
 
 
 class MetadataHandlers:
@@ -47,8 +48,14 @@ class MetadataHandlers:
         if not text.isdigit():
             raise RequestError("index must be a number")
         metadata = self._node.metadata
+        leader, is_newer = metadata.leader(), False
+        # A change of the leader also ends the poll: the follower's health depends on it.
+        for _slice in range(round(LONG_POLL_S / _LEADER_CHECK_S)):
+            is_newer = await metadata.wait_index(int(text) + 1, _LEADER_CHECK_S)
+            if is_newer or metadata.leader() != leader:
+                break
         head = metadata.leader().encode() + b"\n"
-        if not await metadata.wait_index(int(text) + 1, LONG_POLL_S):
+        if not is_newer:
             return web.Response(body=head)
         state = metadata.state
         if self._encoded_state[0] is not state:
