@@ -115,7 +115,7 @@ def _finish(job: Job, *, out_of_time: bool) -> str:
 
 def _run(plan: Plan, seconds: float, slots: int, root: Path) -> Iterator[tuple[str, str]]:
     """Run jobs until the time is up; yield the kind and outcome of each."""
-    end_s = time.monotonic() + seconds - 1
+    end_s = time.monotonic() + seconds - min(3.0, seconds / 10)  # leaves time to stop the jobs and clean up
     last_start_s = end_s - min(15.0, seconds / 4)
     running: list[Job] = []
     spent_s: Counter[str] = Counter()
