@@ -118,8 +118,7 @@ class Deleter:
             deletions = await targets.find(policies, statement, now_ns)
         except ShardUnavailable as error:
             raise ShardUnavailable(
-                "nothing was deleted: a condition on fields is evaluated at a majority of the owners of each shard, "
-                f"and {error.message}; repeat the statement when the owners are available"
+                f"nothing was deleted: a condition on fields needs a quorum read, and {error.message}"
             ) from error
         work: dict[int, list[Tombstone]] = {}
         for one, found in deletions:

@@ -174,8 +174,10 @@ def test_writes_and_deletes_continue_during_a_rolling_upgrade(cluster: Cluster, 
             wait_for_progress()
     assert traffic.wrong == []
     for reader in cluster.daemons:
-        assert traffic.acknowledged <= reader.rows("SELECT count(v) FROM m", db="live")[0][1] <= traffic.sent
-        finished = reader.rows(f"SELECT v FROM pruned WHERE time < {traffic.rounds * 10}", db="live")
+        # The last write was acknowledged by a quorum, and may still be on its way to the third replica.
+        rows = partial(reader.rows, db="live", consistency="quorum")
+        assert traffic.acknowledged <= rows("SELECT count(v) FROM m")[0][1] <= traffic.sent
+        finished = rows(f"SELECT v FROM pruned WHERE time < {traffic.rounds * 10}")
         assert [value for _, value in finished] == traffic.survivors()
 
 
