@@ -204,12 +204,13 @@ class Admission:
         if _registered_at(state, request.tcp_addr) != request.uuid:
             raise Unavailable(f"{request.tcp_addr} is not registered yet")
         between, since_s = self._between_votes
-        if between != request.uuid and now_s - since_s < CATCH_UP_S:
+        # The other node may have received its new vote from another leader.
+        if between not in (request.tcp_addr, *raft.status().voters) and now_s - since_s < CATCH_UP_S:
             raise Unavailable("another node is getting the vote of its new address")
         loss = vote_loss(raft.status().voters, _answering(raft), former)
         if loss is not None:
             raise Unavailable(f"the vote of {former} is needed: {loss}")
-        self._between_votes = request.uuid, now_s
+        self._between_votes = request.tcp_addr, now_s
         await self._voters.take_vote(former)
         log.info("vote of a former address ended", address=request.tcp_addr, former=former)
 
@@ -226,7 +227,7 @@ class Admission:
             answer = await self._admit(raft, request)
         finally:
             self._joining.discard(request.tcp_addr)
-        if self._between_votes[0] == request.uuid:
+        if self._between_votes[0] == request.tcp_addr:
             self._between_votes = _NOBODY
         return answer
 
