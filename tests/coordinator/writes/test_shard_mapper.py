@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from dsdbd.coordinator.writes.shard_mapper import have_first_types, split_by_shard
@@ -37,6 +37,17 @@ def groups(shards: int) -> list[ShardGroup]:
 
 
 @given(ROWS, st.integers(1, 3), st.booleans())
+@example(  # the fields of a point come out in another order
+    [
+        ("m,host=a", 0, "v={n}"),
+        ("m,host=a", HOUR_NS, "b=t,w={n}i"),
+        ("n,host=a", 0, "v={n}"),
+        ("m,host=a", 0, "w={n}i"),
+        ("m,host=a", 0, "b=t,w={n}i"),
+    ],
+    1,
+    True,
+)
 def test_each_shard_gets_its_points_and_hears_of_no_other_series(
     rows: list[tuple[str, int, str]], shards: int, may_join: bool
 ) -> None:
@@ -54,7 +65,11 @@ def test_each_shard_gets_its_points_and_hears_of_no_other_series(
             for key in part.series:
                 places.setdefault(key, set()).add(shard.id % 10)
         found += rows_of(parts)
-    assert sorted(found, key=repr) == sorted(rows_of(parsed.points), key=repr)
+
+    def comparable(points: list) -> list[str]:
+        return sorted(repr((key, time_ns, sorted(values.items()))) for key, time_ns, values in points)
+
+    assert comparable(found) == comparable(rows_of(parsed.points))
     assert all(len(shard) == 1 for shard in places.values()), "a series is in one shard of every group"
 
 
