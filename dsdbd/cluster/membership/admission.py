@@ -211,7 +211,12 @@ class Admission:
         if loss is not None:
             raise Unavailable(f"the vote of {former} is needed: {loss}")
         self._between_votes = request.tcp_addr, now_s
-        await self._voters.take_vote(former)
+        try:
+            await self._voters.take_vote(former)
+        except Unavailable:
+            if former in raft.status().voters:
+                self._between_votes = _NOBODY  # the node still has its vote, so other nodes need not wait for it
+            raise
         log.info("vote of a former address ended", address=request.tcp_addr, former=former)
 
     async def join(self, body: bytes, *, forwarded: bool) -> bytes:
