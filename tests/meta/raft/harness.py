@@ -18,6 +18,8 @@ PREAMBLE = Purpose.RAFT.value[0]
 
 CLUSTER = "cluster-1"
 SECRET = b"a secret of the tests"
+RUNNING: set[Member] = set()
+"""Members that were started and not stopped."""
 
 
 def free_address(host: str = "127.0.0.1") -> str:
@@ -123,10 +125,12 @@ class Member:
 
     async def start(self) -> Member:
         await self.node.start()
+        RUNNING.add(self)
         self.listener = Listener(self.listen, self.node)
         return self
 
     async def stop(self) -> None:
+        RUNNING.discard(self)
         if self.listener is not None:
             await self.listener.close()
         await self.node.stop()

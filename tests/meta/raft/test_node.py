@@ -18,13 +18,23 @@ from dsdbd.meta.raft.faults import storage_error
 from dsdbd.meta.raft.log.disk_space import BALLAST_BYTES, BallastFile, DiskSpace
 from dsdbd.meta.raft.report_limiter import ReportLimiter
 from dsdbd.system.tls.link_security import LinkSecurity
-from tests.meta.raft.harness import Member, eventually, free_address, leader_of
+from tests.meta.raft.harness import RUNNING, Member, eventually, free_address, leader_of
 from tests.meta.raft.machines import POISON, MapMachine, set_command
 
 
 def run(body, *arguments) -> None:
+    async def with_cleanup() -> None:
+        before = set(RUNNING)
+        try:
+            await body(*arguments)
+        except BaseException:
+            # A Raft thread that outlives a failed test uses the global random generator, which fails property tests.
+            for member in RUNNING - before:
+                await member.stop()
+            raise
+
     threads = threading.active_count()
-    asyncio.run(body(*arguments))
+    asyncio.run(with_cleanup())
     # A name that is being looked up ends in its own time; what must not be is a thread that stays.
     deadline_s = time.monotonic() + 30
     while threading.active_count() > threads + 1:
@@ -161,7 +171,9 @@ def test_a_node_removed_while_it_was_down_learns_of_it_from_the_leader(tmp_path)
         leader = await leader_of(members)
         away = max((member for member in members if member is not leader), key=lambda member: member.address)
         await away.stop()
+        leader.node.reach(away.address)  # as when the node was admitted a moment ago
         await leader.node.remove_voter(away.address, 3)
+        assert away.address not in leader.node._transport._reach_until_s
         again = await Member(away.address, tmp_path / str(members.index(away) + 1), [away.address]).start()
         await eventually(lambda: again.node.status().removed)
         await eventually(lambda: again.refused)

@@ -128,6 +128,7 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
     def dropNode(self, node: Node) -> None:  # noqa: N802  the library's name
         """Treat ``node`` as a learner from now on, so that it receives the entry that removed it."""
         self.nodes.discard(node)
+        self._reach_until_s.pop(node.id, None)
         link = self.links.pop(node, None)
         if link is not None:
             self._onNodeDisconnected(node)
