@@ -170,6 +170,8 @@ def test_a_node_removed_while_it_was_down_learns_of_it_from_the_leader(tmp_path)
         members = await trio(tmp_path)
         leader = await leader_of(members)
         away = max((member for member in members if member is not leader), key=lambda member: member.address)
+        # A node that does not know that its vote is committed returns as a learner, and finds its removal in the log.
+        await away.node.barrier(3)
         await away.stop()
         leader.node.reach(away.address)  # as when the node was admitted a moment ago
         await leader.node.remove_voter(away.address, 3)
