@@ -82,8 +82,8 @@ class NodeFigures:
 
     def _raft(self) -> Iterator[Figures]:
         raft = self._node.metadata.raft
-        if raft is not None:
-            status = raft.status()
+        # A node that changes its address starts an empty Raft log as a learner, so its indexes would appear to go back.
+        if raft is not None and (status := raft.status()).is_voter:
             values = {
                 "appliedIndex": status.applied_index,
                 "commitIndex": status.commit_index,
