@@ -207,8 +207,12 @@ def test_a_rolling_upgrade_keeps_every_point_and_then_raises_the_feature_level(
                 ),
                 "those of this version encrypt",
             )
-            for through in cluster.daemons:
-                answer = through.write(f"m,through={written} v={written}i {written}", db="d", consistency="all")
+            for position, through in enumerate(cluster.daemons):
+                write = partial(through.write, f"m,through={written} v={written}i {written}", db="d", consistency="all")
+                if position > upgraded:
+                    # The circuit breaker of version 0.1.0 stays open for a moment after a peer has restarted.
+                    wait_until(lambda write=write: write().status == 204, "the old node reaches all owners")
+                answer = write()
                 assert answer.status == 204, answer.body
                 written += 1
             through.query(f"CREATE DATABASE after_{upgraded}")
