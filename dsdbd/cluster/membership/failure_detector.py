@@ -31,7 +31,7 @@ from dsdbd.cluster.membership.peer_state import (
 )
 from dsdbd.cluster.membership.watched_peer import WatchedPeer
 from dsdbd.cluster.rpc.channel import Lane, PeerUnreachable
-from dsdbd.cluster.rpc.link_quality import LinkQuality
+from dsdbd.cluster.rpc.link_quality import DOUBT_S, LinkQuality
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, StartError
 from dsdbd.meta.state import FEATURE_LEVEL
@@ -348,15 +348,7 @@ class FailureDetector:
         state = watched.state
         if not state.is_down:
             state.seen_s = max(state.seen_s, self._node.peers.answered_s.get(watched.address, 0.0))
-            # Without the lane of copies: sending as fast as the network can loses packets.
-            peers, address = self._node.peers, watched.address
-            others = peers.readings(address, Lane.CONTROL, Lane.WRITE, Lane.READ)
-            doubted, named = watched.link.is_doubtful, bool(watched.link.problem())
-            watched.link.look(now_s, peers.readings(address, Lane.PULSE), others)
-            if watched.link.is_doubtful and not (doubted and named):
-                watched.probe_now.set()
-            if named and watched.serves and not watched.link.problem():
-                self._tell(self._on_serving, watched)
+            self._check_link(watched, now_s)
         if state.tick(now_s):
             reason = state.reason or "it does not answer"
             log.warning("node is down", address=watched.address, data_id=watched.data_id, reason=reason)
@@ -368,6 +360,18 @@ class FailureDetector:
                 # A fresh connection finds a recovered link faster.
                 limit.reschedule(asyncio.get_running_loop().time())
             self._tell_process_lost(watched, now_s - state.seen_s)
+
+    def _check_link(self, watched: WatchedPeer, now_s: float) -> None:
+        """Read the TCP statistics of a link, and probe again immediately if the link may have become slow."""
+        # Shard transfers are excluded, because sending at full speed loses packets even on a healthy link.
+        peers, address = self._node.peers, watched.address
+        others = peers.readings(address, Lane.CONTROL, Lane.WRITE, Lane.READ)
+        doubted, named = watched.link.is_doubtful, bool(watched.link.problem())
+        watched.link.look(now_s, peers.readings(address, Lane.PULSE), others)
+        if watched.link.is_doubtful and not (doubted and named):
+            watched.probe_now.set()
+        if named and watched.serves and not watched.link.problem():
+            self._tell(self._on_serving, watched)
 
     def _tell(self, callbacks: list[Callable[[int], None]], watched: WatchedPeer) -> None:
         if watched.data_id is not None:
@@ -403,7 +407,11 @@ class FailureDetector:
 
     async def _probe_repeatedly(self, uuid: str) -> None:
         while (watched := self._watched.get(uuid)) is not None:
+            began_s = time.monotonic()
             await self._probe(watched)
+            if time.monotonic() - began_s >= DOUBT_S and not watched.state.is_down:
+                # Waiting for the next tick would delay each step of confirming a slow link.
+                self._check_link(watched, time.monotonic())
             # A peer that still counts this node as down notices at this request that it is up.
             at_once = watched.excludes_us and not watched.state.is_down
             pause_s = _LEAST_PAUSE_S if at_once else until_beat_s(PROBE_PERIOD_S)

@@ -25,6 +25,8 @@ LATE_FACTOR = 4.0
 """A round trip is slow when it takes so many times the usual."""
 LATE_LEAST = 2
 """New connections in a row that must show it."""
+CONFIRMING_RTT_S = 0.1
+"""One new connection this slow confirms a suspicion, because a second one would delay the report by two round trips."""
 DOUBT_S = 0.01
 """On older connections more than this only raises suspicion: kernels may delay an acknowledgement by 40 ms, until a
 busy program answers. A new connection is acknowledged at once."""
@@ -90,8 +92,9 @@ class LinkQuality:
         if before is None or not before.rtt_s:
             # The first value of a connection is not smoothed.
             self.rtt_s = reading.rtt_s
+            weight = LATE_LEAST if self.is_doubtful and self.rtt_s >= CONFIRMING_RTT_S else 1
             self.is_doubtful = self.rtt_s >= max(LATE_S, LATE_FACTOR * self.usual_s)
-            self._late = self._late + 1 if self.is_doubtful else 0
+            self._late = self._late + weight if self.is_doubtful else 0
             return
         # There may have been two values since: then this is no more than the newest.
         newest_s = before.rtt_s + 4 * (reading.rtt_s - before.rtt_s)

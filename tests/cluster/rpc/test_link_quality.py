@@ -193,3 +193,19 @@ def test_what_was_lost_while_a_node_was_out_of_reach_says_nothing_of_the_way_onc
     way.begin_anew()
     way.look(100.2, [LinkReading(2, 0.0002, 1, 4)])
     assert way.problem() == ""
+
+
+def test_one_very_slow_connection_confirms_a_suspicion() -> None:
+    looker = Looker()
+    now_s = looker.quiet(100.0, 10)
+    looker.look(now_s + LOOK_S, 0.3)
+    assert looker.way.is_doubtful and looker.way.problem() == ""
+    looker.look(now_s + 2 * LOOK_S, 0.3)
+    assert "the way is slow: 300 ms" in looker.way.problem()
+
+
+def test_one_very_slow_connection_is_not_reported_without_a_suspicion() -> None:
+    link = LinkQuality()
+    now_s = quiet(link, Connection())
+    link.look(now_s + LOOK_S, [Connection(2, 0.3).reading()])
+    assert link.is_doubtful and link.problem() == ""
