@@ -8,6 +8,7 @@ strangers look like local programs, other nodes copy it themselves.
 from __future__ import annotations
 
 import ipaddress
+import re
 import secrets
 import socket
 from typing import TYPE_CHECKING
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 FILE_NAME = "cluster.secret"
 _ACCEPTED_NAME = "cluster.secret.accepted"
 """Further secrets, while the cluster changes its secret."""
+_HEX_SECRET = re.compile(rb"hex:((?:[0-9a-f]{2})+)")
 _MIN_BYTES = 16
 
 
@@ -175,17 +177,26 @@ def store_secrets(meta_dir: Path, secrets: Sequence[bytes]) -> None:
     A crash in the middle leaves a node that accepts all of them.
     """
     accepted = meta_dir / _ACCEPTED_NAME
-    write_atomic(accepted, b"\n".join(secrets) + b"\n", mode=0o600)
+    write_atomic(accepted, b"".join(_accepted_line(secret) for secret in secrets), mode=0o600)
     store_secret(meta_dir, secrets[0])
     if len(secrets) == 1:
         accepted.unlink()
 
 
+def _accepted_line(secret: bytes) -> bytes:
+    """Return a secret as one word. It is hex-encoded if it contains whitespace or looks hex-encoded."""
+    is_plain = len(secret.split()) == 1 and not _HEX_SECRET.fullmatch(secret)
+    return (secret if is_plain else b"hex:" + secret.hex().encode()) + b"\n"
+
+
 def _accepted_secrets(config: Config) -> list[bytes]:
     try:
-        return (config.meta.dir / _ACCEPTED_NAME).read_bytes().split()
+        words = (config.meta.dir / _ACCEPTED_NAME).read_bytes().split()
     except FileNotFoundError:
         return []
+    found = [bytes.fromhex(match[1].decode()) if (match := _HEX_SECRET.fullmatch(word)) else word for word in words]
+    # Version 0.2.0 did not encode whitespace, and the single words of a passphrase must not be accepted.
+    return [secret for secret in found if len(secret) >= _MIN_BYTES]
 
 
 def copy_secret(source: Path, meta_dir: Path) -> bytes:

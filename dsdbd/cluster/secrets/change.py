@@ -1,13 +1,16 @@
 """Changes the cluster secret while the cluster serves.
 
 Every node first accepts the new secret beside the old one, then proves itself with it, and at last forgets the old one.
-A step begins when every member has confirmed the one before, so no two nodes ever refuse each other. A change that is
-broken off leaves nodes that accept a secret more than they need; the next change begins with all of them and ends them.
+A step starts when every member has confirmed the previous one, so every node accepts any secret that is in use.
+
+An interrupted change can leave the nodes using two different secrets. Each change therefore first returns all nodes to
+the secret of the node that leads it. However often a change fails, a node never has to accept more than two secrets.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import enum
 import secrets
 from typing import TYPE_CHECKING
@@ -20,12 +23,12 @@ from dsdbd.cluster.rpc.secret import is_on_loopback, store_secrets
 from dsdbd.errors import DSDBError, MembershipRefused, RequestError, Unavailable
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from dsdbd.cluster.local_node import LocalNode
 
 PATH = "/cluster/secret"
 _TIMEOUT_S = 10.0
-_MOST_ACCEPTED = 8
-"""Each accepted secret costs a check of the requests that are signed with another."""
 log = structlog.get_logger("membership")
 
 
@@ -50,6 +53,7 @@ class SecretChange:
     def __init__(self, node: LocalNode) -> None:
         self._node = node
         self._changing = asyncio.Lock()
+        self._storing = asyncio.Lock()
 
     async def change(self) -> int:
         """Give the cluster a new secret; returns how many nodes have it.
@@ -62,11 +66,13 @@ class SecretChange:
             await self._node.metadata.barrier(_TIMEOUT_S)
             others = self._others()
             self._refuse()
+            # A request cannot carry a binary secret. Failed changes then add accepted secrets until one succeeds.
+            with contextlib.suppress(UnicodeDecodeError):
+                current = self._node.peers.security.secret.decode()
+                await self._lead(others, current, (Step.USE, Step.ALONE), "the secret was not changed")
             new = secrets.token_hex(32)
-            for step in Step:
-                request = SecretRequest(step, new)
-                await asyncio.gather(*(self._ask(address, request) for address in others))
-                await self._take(request)
+            await self._lead(others, new, (Step.ACCEPT,), "the secret was not changed")
+            await self._lead(others, new, (Step.USE, Step.ALONE), "the old secret is still accepted")
             log.info("cluster secret changed", nodes=len(others) + 1)
             return len(others) + 1
 
@@ -86,19 +92,21 @@ class SecretChange:
                 "encryption to auto, or ask another node"
             )
 
-    async def _ask(self, address: str, request: SecretRequest) -> None:
-        try:
-            await self._node.peers.call(address, "POST", PATH, encode(request), timeout_s=_TIMEOUT_S)
-        except DSDBError as error:
-            state = (
-                "nothing has changed"
-                if request.step is Step.ACCEPT
-                else "the old secret is accepted, too, until the command is repeated"
-            )
-            raise Unavailable(
-                f"{address} does not take the new secret: {error.message}; {state}. Bring that node back, or remove it "
-                "from the cluster, and repeat the command"
-            ) from error
+    async def _lead(self, others: Sequence[str], secret: str, steps: Sequence[Step], outcome: str) -> None:
+        """Run steps on all nodes. ``outcome`` describes the state of the cluster if a node fails."""
+        for step in steps:
+            request = SecretRequest(step, secret)
+            calls = [self._node.peers.call(one, "POST", PATH, encode(request), timeout_s=_TIMEOUT_S) for one in others]
+            # Wait for every node, so that no request of a failed change overtakes a request of the next change.
+            for address, result in zip(others, await asyncio.gather(*calls, return_exceptions=True), strict=True):
+                if isinstance(result, DSDBError):
+                    raise Unavailable(
+                        f"{address} does not take the new secret: {result.message}; {outcome}. Bring that node back, "
+                        "or remove it from the cluster, and repeat the command"
+                    ) from result
+                if isinstance(result, BaseException):
+                    raise result
+            await self._take(request)
 
     async def receive(self, body: bytes) -> None:
         """Take a step that another node leads. Raises MembershipRefused."""
@@ -114,7 +122,13 @@ class SecretChange:
                 "in the metadata directory, remove [meta] cluster-secret-file, and restart the node"
             )
         new = request.secret.encode()
-        known = tuple(one for one in security.secrets if one != new)[:_MOST_ACCEPTED]
-        wanted = {Step.ACCEPT: (*known, new), Step.USE: (new, *known), Step.ALONE: (new,)}[request.step]
-        await asyncio.to_thread(store_secrets, node.config.meta.dir, wanted)
-        await asyncio.to_thread(security.use, *wanted)
+        async with self._storing:
+            known = tuple(one for one in security.secrets if one != new)
+            wanted = {Step.ACCEPT: (*known, new), Step.USE: (new, *known), Step.ALONE: (new,)}[request.step]
+            try:
+                await asyncio.to_thread(store_secrets, node.config.meta.dir, wanted)
+            except OSError as error:
+                raise Unavailable(
+                    f"cannot store the cluster secret in {node.config.meta.dir}: {error.strerror}"
+                ) from error
+            await asyncio.to_thread(security.use, *wanted)
