@@ -17,7 +17,7 @@ from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import TYPES, FieldType, has_changed_types, wider_type
 from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.model.scan import Extent, ManyRequest, MeasurementSummary, Piece, SeriesSet
-from dsdbd.storage.blocks.row_ranges import expand
+from dsdbd.storage.blocks.row_ranges import gather
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.value_table import ValueTable
 from dsdbd.storage.catalog.joined_series import JoinedSeries
@@ -53,6 +53,8 @@ class JoinedValues:
         self._codes = {name: code for code, name in enumerate(self.names)}
         self._name_of: Int64s = np.array([self._codes[field.measurement] for field in found], np.int64)
         self._keys = [field.key for field in found]
+        self._key_codes = {key: code for code, key in enumerate(dict.fromkeys(self._keys))}
+        self._key_of: Int64s = np.array([self._key_codes[key] for key in self._keys], np.int64)
         self._types: Int64s = self._fields & (len(TYPES) - 1)
         self.changed = frozenset(field.measurement for field in found if has_changed_types((field.key,)))
 
@@ -98,7 +100,7 @@ class JoinedValues:
             start, stop = int(bounds[0]), int(bounds[-1])
             series = np.repeat(self._series[low:high], np.diff(bounds))
             versions = np.broadcast_to(np.int64(0), stop - start)
-            column = self._column(slice(start, stop), TYPES[int(self._types[place])])
+            column = self._column(self._words[start:stop], TYPES[int(self._types[place])])
             found.append(Rows(series, self._time_ns[start:stop], versions, {self._keys[place]: column}))
         return found
 
@@ -107,8 +109,7 @@ class JoinedValues:
 
         Of a field with values of several types it names the wider one.
         """
-        code, about = self._codes[measurement], self._about
-        return MeasurementSummary(about.fields[code], about.tags[code], (Extent(*about.extents[code]),))
+        return self._summaries[self._codes[measurement]]
 
     def series_numbers(self, measurement: str) -> Int64s:
         """The series of a measurement that have a value, ascending."""
@@ -116,7 +117,7 @@ class JoinedValues:
         return np.unique(np.concatenate(parts)) if parts else np.empty(0, np.int64)
 
     @cached_property
-    def _about(self) -> _About:
+    def _summaries(self) -> list[MeasurementSummary]:
         count = len(self.names)
         rows, first, last = np.zeros(count, np.int64), np.full(count, (1 << 63) - 1), np.full(count, -(1 << 63))
         runs = self._field_runs[:-1]
@@ -130,8 +131,8 @@ class JoinedValues:
             fields[code][key] = wider_type(fields[code].get(key, TYPES[kind]), TYPES[kind])
         # Measurements with the same fields share a dictionary, which tells a planner that they are alike.
         fields = [known.setdefault(tuple(one.items()), one) for one in fields]
-        extents = zip(rows.tolist(), first.tolist(), last.tolist(), strict=True)
-        return _About(fields, self.series.tag_keys(), list(extents))
+        extents = [(Extent(*one),) for one in zip(rows.tolist(), first.tolist(), last.tolist(), strict=True)]
+        return list(map(MeasurementSummary, fields, self.series.tag_keys(), extents))
 
     # --- many measurements
 
@@ -163,7 +164,7 @@ class JoinedValues:
             of_key = [
                 TYPES[code] is kind or (kind in _NUMBERS and TYPES[code] in _NUMBERS) for code in range(len(TYPES))
             ]
-            has_key = np.array([one == key for one in self._keys], np.bool_)
+            has_key = self._key_of == self._key_codes.get(key, -1)
             fields = has_key & np.array(of_key)[self._types] & chosen[self._name_of]
             runs = np.flatnonzero(np.repeat(fields, np.diff(self._field_runs)))
             if request.predicate != EVERY_SERIES:
@@ -191,17 +192,15 @@ class JoinedValues:
 
     def _piece(self, part: _Part) -> Piece:
         """The rows of one field."""
-        rows = expand(part.starts, part.stops)
         lengths = part.stops - part.starts
         series, run_series = self.series.subset(self.series.of_run[part.runs])
-        column = self._values(part, rows, lengths)
-        return Piece(series, run_series, np.cumsum(lengths) - lengths, self._time_ns[rows], {part.key: column})
+        times = gather(self._time_ns, part.starts, part.stops)
+        return Piece(series, run_series, np.cumsum(lengths) - lengths, times, {part.key: self._values(part, lengths)})
 
     def _joined(self, parts: Sequence[_Part]) -> Piece:
         """The rows of several fields: one for each series and time."""
-        rows = [expand(part.starts, part.stops) for part in parts]
         lengths = [part.stops - part.starts for part in parts]
-        times = np.concatenate([self._time_ns[one] for one in rows])
+        times = np.concatenate([gather(self._time_ns, part.starts, part.stops) for part in parts])
         of_run = [np.repeat(self.series.of_run[part.runs], many) for part, many in zip(parts, lengths, strict=True)]
         series = np.concatenate(of_run)
         order = np.lexsort((times, series))
@@ -213,45 +212,37 @@ class JoinedValues:
         count = int(is_row.sum())
         fields = {}
         start = 0
-        for part, one, many in zip(parts, rows, lengths, strict=True):
+        for part, many in zip(parts, lengths, strict=True):
+            size = int(many.sum())
             source: Int64s = np.full(count, -1, np.int64)
-            source[row[start : start + len(one)]] = np.arange(len(one))
-            start += len(one)
-            column, there = self._values(part, one, many), source >= 0
+            source[row[start : start + size]] = np.arange(size)
+            start += size
+            column, there = self._values(part, many), source >= 0
             taken = column.take(np.maximum(source, 0))
             fields[part.key] = Column(taken.type, taken.values, None if there.all() else there)
         found, run_series = self.series.subset(series[is_run])
         return Piece(found, run_series, np.flatnonzero(is_run[is_row]), times[is_row], fields)
 
-    def _values(self, part: _Part, rows: Int64s, lengths: Int64s) -> Column:
-        """The values of some rows as the type of the part."""
+    def _values(self, part: _Part, lengths: Int64s) -> Column:
+        """Return the values of a part, converted to its type."""
+        words = gather(self._words, part.starts, part.stops)
         field = self._field_runs.searchsorted(part.runs, side="right") - 1
         stored = np.unique(self._types[field])
         if len(stored) == 1:
-            column = self._column(rows, TYPES[int(stored[0])])
+            column = self._column(words, TYPES[int(stored[0])])
             return column if column.type is part.kind else Column(part.kind, column.values.astype(_dtype(part.kind)))
         is_float = np.repeat(TYPES.index(FieldType.FLOAT) == self._types[field], lengths)
-        words = self._words[rows]
         if part.kind is FieldType.FLOAT:
             return Column(part.kind, np.where(is_float, words.view(np.float64), words.astype(np.float64)))
         whole = np.where(is_float, words.view(np.float64), 0.0).astype(np.int64)
         return Column(part.kind, np.where(is_float, whole, words))
 
-    def _column(self, rows: Int64s | slice, kind: FieldType) -> Column:
-        words = self._words[rows]
+    def _column(self, words: Int64s, kind: FieldType) -> Column:
         if kind is FieldType.FLOAT:
             return Column(kind, words.view(np.float64))
         if kind is FieldType.BOOLEAN:
             return Column(kind, words.astype(np.bool_))
         return Column(kind, self._texts.take(pa.array(words)) if kind is FieldType.STRING else words)
-
-
-class _About(NamedTuple):
-    """By measurement: fields, tag keys, and number of values, first and last time."""
-
-    fields: list[dict[str, FieldType]]
-    tags: list[frozenset[str]]
-    extents: list[tuple[int, int, int]]
 
 
 class _Part(NamedTuple):
