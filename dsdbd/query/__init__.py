@@ -59,7 +59,7 @@ from dsdbd.query.schema import MeasurementSchema, decode_schema, encode_schema, 
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.show.statements import Listing, add_listing, new_listing, show_finish, show_partial, show_rows
 from dsdbd.query.tables.long_strings import within_text_limit
-from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows
+from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows, in_any_order
 
 OwnerAnswer: TypeAlias = bytes | PartialResult | RowBatches
 """What an owner of shards answers: this node's own part of a query, or what another node has encoded."""
@@ -115,6 +115,7 @@ __all__ = [
     "explain_plan",
     "finish",
     "has_subqueries",
+    "in_any_order",
     "merge",
     "merge_schemas",
     "new_listing",

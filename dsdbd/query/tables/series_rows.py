@@ -105,7 +105,7 @@ class InterleavedSeries(Sequence[SeriesBlock]):
         return self.blocks[key].series(first, last)
 
 
-def in_any_order(series: Sequence[SeriesRows | SeriesBlock]) -> Iterable[SeriesRows | SeriesBlock]:
+def in_any_order(series: Iterable[SeriesRows | SeriesBlock]) -> Iterable[SeriesRows | SeriesBlock]:
     """Return the same series in as few blocks as possible, for a caller that does not need their order."""
     return series.blocks.values() if isinstance(series, InterleavedSeries) else series
 

@@ -114,6 +114,17 @@ def test_blocks_are_written_as_their_series(block: SeriesBlock, unit_ns: int | N
     assert both(block, unit_ns) == b",".join(both(one, unit_ns) for one in block)
 
 
+@pytest.mark.parametrize(("count", "distinct"), [(5, 5), (5, 500), (500, 5), (500, 200), (500, 2000)])
+def test_many_names_and_tag_values_are_quoted_like_single_ones(count: int, distinct: int) -> None:
+    source = np.random.default_rng(count + distinct)
+    suffixes = ["", "", '"', "\\", "<&>", "\u2028", "\x00\n", "ü\x7f"]
+    strings = pa.array([f"s{number}{suffixes[number % len(suffixes)]}" for number in range(distinct)])
+    name_codes, tag_codes = source.integers(distinct, size=(2, count), dtype=np.int32)
+    groups, rows = GroupSet(strings, name_codes, (strings,), (tag_codes,)), np.arange(count)
+    block = SeriesBlock(groups, rows.astype(np.int32), rows, ("host",), ("time",), (Column(FieldType.INTEGER, rows),))
+    assert both(block, 1) == b",".join(both(one, 1) for one in block)
+
+
 @pytest.mark.parametrize("most_bytes", [1, 100, 5_000])
 def test_pieces_join_to_the_whole(monkeypatch: pytest.MonkeyPatch, most_bytes: int) -> None:
     times = np.arange(300) * 10**9

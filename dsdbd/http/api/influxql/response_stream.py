@@ -32,6 +32,7 @@ from dsdbd.query import (
     StatementResult,
     encode_results_json,
     encode_results_msgpack,
+    in_any_order,
 )
 
 if TYPE_CHECKING:
@@ -253,7 +254,7 @@ class ResponseStream:
 
 def _is_small(series: Iterable[SeriesRows | SeriesBlock]) -> bool:
     """Whether the event loop encodes these rows itself, which takes less time than a change of threads."""
-    return sum(len(one) * len(one.columns) for one in series) <= SMALL_ANSWER_CELLS
+    return sum(len(one) * len(one.columns) for one in in_any_order(series)) <= SMALL_ANSWER_CELLS
 
 
 def _indented(indenter: Indenter | None, text: bytes) -> bytes:
