@@ -57,11 +57,6 @@ Schemas: TypeAlias = Mapping[tuple[str, str], Mapping[str, MeasurementSchema]]
 """Schemas by (database, retention policy) and measurement."""
 
 
-def identity_of(schema: MeasurementSchema) -> tuple[int, int, int, int]:
-    """Return a key that is equal for schemas that share their fields and tags, regardless of their extents."""
-    return id(schema.fields), id(schema.tags), id(schema.subquery), id(schema.mixed_fields)
-
-
 def mixed_fields_of(summary: MeasurementSummary) -> Mapping[str, frozenset[FieldType]]:
     """Return all types of each field whose values do not all convert to one type."""
     if not summary.changed:
@@ -130,18 +125,18 @@ def matching_names(names: Iterable[str], wanted: Iterable[str | re2._Regexp]) ->
     wanted = list(wanted)
     exact = {item for item in wanted if isinstance(item, str)}
     patterns = [item for item in wanted if not isinstance(item, str)]
-    distinct = set(names)
     if not patterns:
-        return sorted(distinct & exact)
+        return sorted(exact.intersection(names))
+    # The names usually arrive sorted, and a dictionary keeps that order, so sorting takes linear time.
+    distinct = sorted(dict.fromkeys(names))
     if len(distinct) <= _FEW_NAMES:
-        return sorted(name for name in distinct if name in exact or any(p.search(name) for p in patterns))
-    every = sorted(distinct)
-    found: set[str] = distinct & exact
+        return [name for name in distinct if name in exact or any(p.search(name) for p in patterns)]
+    # Arrow also uses RE2, but does not create a Python object for each match.
+    array = pa.array(distinct, pa.string())
+    matches = pc.is_in(array, pa.array(list(exact), pa.string()))
     for pattern in patterns:
-        # The same library, without a Python object for each match.
-        matches = pc.match_substring_regex(pa.array(every, pa.string()), pattern.pattern)
-        found.update(itertools.compress(every, matches.to_pylist()))
-    return sorted(found)
+        matches = pc.or_(matches, pc.match_substring_regex(array, pattern.pattern))
+    return list(itertools.compress(distinct, matches.to_numpy(zero_copy_only=False).tolist()))
 
 
 def shard_schema(

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import itertools
+import random
 from functools import reduce
 
 import msgspec
+import pytest
+import re2
 
 from dsdbd.model.field_type import FieldType
 from dsdbd.query import MeasurementSchema, decode_schema, encode_schema
-from dsdbd.query.schema import merge_schema
+from dsdbd.query.schema import matching_names, merge_schema
 
 
 def merged(*kinds: FieldType) -> MeasurementSchema:
@@ -28,3 +31,13 @@ def test_mixed_fields_are_sent_only_on_request() -> None:
     earlier_format = encode_schema(schemas, with_mixed_fields=False)
     assert msgspec.msgpack.decode(earlier_format) == {"m": [{"v": "string"}, [], []]}
     assert decode_schema(earlier_format) == {"m": merged(FieldType.STRING)}
+
+
+@pytest.mark.parametrize("count", [0, 10, 1000])
+def test_matching_names_agrees_with_matching_each_name(count: int) -> None:
+    source = random.Random(count)
+    names = ["".join(source.choices("abü.\n", k=source.randrange(5))) for _ in range(count)]
+    for exact, patterns in (([], ["."]), (["a", "z"], []), (["b", "z"], ["^a.$", "ü$"]), ([], ["z"])):
+        compiled = [re2.compile(pattern) for pattern in patterns]
+        expected = sorted({name for name in names if name in exact or any(one.search(name) for one in compiled)})
+        assert matching_names(iter(names), [*exact, *compiled]) == expected

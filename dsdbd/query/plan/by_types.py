@@ -28,7 +28,7 @@ from dsdbd.query.logical_plan import Ref
 from dsdbd.query.plan.calls import call_type, unsupported_step
 from dsdbd.query.plan.planner import OWN_TYPE, Planner
 from dsdbd.query.plan.subqueries import NestedPlan, ResolvedSelect, build_plans, has_subqueries, resolve_select
-from dsdbd.query.schema import MeasurementSchema, Schemas, identity_of, merge_schema
+from dsdbd.query.schema import MeasurementSchema, Schemas, merge_schema
 from dsdbd.query.tables.column_ops import can_cast
 
 _TAG: Final = "tag"
@@ -191,16 +191,22 @@ def _has_other_kind(schema: MeasurementSchema, name: str, kind: str) -> bool:
 
 def _classes(levels: Sequence[_Level]) -> list[set[str]]:
     """Partition the measurement names. Raises RequestError if there are too many classes."""
-    sources: dict[str, list[tuple[int, MeasurementSchema]]] = {}
+    # The key of a measurement lists the positions of its schemas in ``sources``.
+    sources: list[tuple[int, MeasurementSchema]] = []
+    keys: dict[str, tuple[int, ...]] = {}
     for number, level in enumerate(levels):
+        positions: dict[int, tuple[int]] = {}
         for _, name, schema in level.planner.measurements:
-            sources.setdefault(name, []).append((number, schema))
+            if (position := positions.get(id(schema))) is None:
+                position = positions[id(schema)] = (len(sources),)
+                sources.append((number, schema))
+            keys[name] = keys.get(name, ()) + position
     classes: list[tuple[dict[object, object], set[str]]] = []
-    known: dict[tuple[object, ...], set[str]] = {}
-    for name, found in sources.items():
-        key = tuple([(number, identity_of(schema)) for number, schema in found])
-        if key not in known:
-            known[key] = _matching_class(classes, _signature(levels, found))
+    known = {
+        key: _matching_class(classes, _signature(levels, [sources[position] for position in key]))
+        for key in dict.fromkeys(keys.values())
+    }
+    for name, key in keys.items():
         known[key].add(name)
     return [names for _, names in classes]
 
@@ -232,7 +238,7 @@ def _matching_class(classes: list[tuple[dict[object, object], set[str]]], signat
 
 
 def _merged(schemas: Iterable[MeasurementSchema]) -> MeasurementSchema:
-    return reduce(merge_schema, {identity_of(schema): schema for schema in schemas}.values())
+    return reduce(merge_schema, {id(schema): schema for schema in schemas}.values())
 
 
 def _narrowed(resolved: ResolvedSelect, names: Collection[str]) -> ResolvedSelect:

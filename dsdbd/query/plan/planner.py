@@ -40,7 +40,7 @@ from dsdbd.query.plan.conditions import constant, split_row_condition
 from dsdbd.query.plan.select_list import column_names, expand_dimensions, expand_fields, is_time_column, simplify_select
 from dsdbd.query.plan.subquery_scope import OuterScope, condition_schema, subquery_source
 from dsdbd.query.plan.validation import check_select, group_by_time
-from dsdbd.query.schema import MeasurementSchema, Schemas, SubqueryColumns, identity_of, matching_names, merge_schema
+from dsdbd.query.schema import MeasurementSchema, Schemas, SubqueryColumns, matching_names, merge_schema
 
 OWN_TYPE = "own"
 """Internal cast: the reference has the type that ``Planner.own_types`` lists for its name."""
@@ -70,6 +70,11 @@ def _matches(source: ast.Measurement, names: Collection[str]) -> list[str]:
     return matching_names(names, [re2.compile(source.regex.pattern)])
 
 
+def _identity(schema: MeasurementSchema) -> tuple[int, ...]:
+    """Return a key that is equal for schemas that share their fields and tags, regardless of their extents."""
+    return id(schema.fields), id(schema.tags), id(schema.subquery), id(schema.mixed_fields)
+
+
 class _TypeMismatch(RequestError):
     """An operator does not support the types of its operands."""
 
@@ -95,7 +100,10 @@ class Planner:
         self._ref_places: dict[Ref, int] = {}
         self._call_places: dict[tuple[object, ...], int] = {}
         self.measurements: list[tuple[tuple[str, str], str, MeasurementSchema]] = []
-        """Source, name and schema of every measurement that is read."""
+        """Source, name and schema of every measurement that is read.
+
+        Measurements that share their fields and tags have one schema object, whose extents are meaningless.
+        """
         self.dimensions: list[str] = []
         self.fields: tuple[ast.Field, ...] = ()
         """The select list without wildcards and time, with the tags that ``top`` and ``bottom`` return."""
@@ -112,9 +120,13 @@ class Planner:
 
     def resolve_names(self, select: ast.Select) -> None:
         """Look up the measurements, and expand wildcards and patterns."""
-        measurements = self.measurements = self._find_measurements(select)
-        # Thousands of measurements mostly have a few sorts of schemas.
-        distinct = {identity_of(schema): schema for _, _, schema in measurements}
+        # Thousands of measurements usually have only a few distinct schemas.
+        distinct: dict[tuple[int, ...], MeasurementSchema] = {}
+        self.measurements = [
+            (place, name, distinct.setdefault(_identity(one), one))
+            for place, schemas in self._find_measurements(select).items()
+            for name, one in schemas.items()
+        ]
         if distinct:
             self.source_schema = reduce(merge_schema, distinct.values())
         self.dimensions = expand_dimensions(select.dimensions, self.source_schema)
@@ -197,26 +209,21 @@ class Planner:
             return low, min(times.max_ns, MAX_TIME_NS)
         return low, self._now_ns if interval_ns else MAX_TIME_NS
 
-    def _find_measurements(self, select: ast.Select) -> list[tuple[tuple[str, str], str, MeasurementSchema]]:
-        measurements = {}
+    def _find_measurements(self, select: ast.Select) -> Schemas:
+        measurements: dict[tuple[str, str], dict[str, MeasurementSchema]] = {}
         subquery_number = 0
         for source in select.sources:
             if isinstance(source, ast.SubQuery):
-                measurements.update(
-                    {
-                        (subquery_source(subquery_number), name): one
-                        for name, one in self._subquery_schemas[subquery_number].items()
-                    }
-                )
+                measurements[subquery_source(subquery_number)] = dict(self._subquery_schemas[subquery_number])
                 subquery_number += 1
                 continue
             if source.database is None or source.retention_policy is None:
                 raise RequestError("database name required")
             place = (source.database, source.retention_policy)
             stored = self._schemas.get(place, {})
-            for name in _matches(source, stored):
-                measurements[place, name] = stored[name]
-        return [(place, name, schema) for (place, name), schema in measurements.items()]
+            if names := _matches(source, stored):
+                measurements.setdefault(place, {}).update({name: stored[name] for name in names})
+        return measurements
 
     def _reads_fields(self) -> bool:
         """False when no name in the select list is a field: the answer is empty then."""
@@ -449,19 +456,17 @@ def _source_plans(
     dimensions: list[str],
 ) -> list[SourcePlan]:
     by_place: dict[tuple[str, str], list[MeasurementPlan]] = {}
-    known: dict[tuple[int, ...], MeasurementPlan] = {}
+    known: dict[int, MeasurementPlan] = {}
     for place, name, schema in measurements:
-        plan = known.get(identity_of(schema))
+        plan = known.get(id(schema))
         if plan is None:
             subquery = schema.subquery
             rows = split_row_condition(condition, schema if subquery is None else condition_schema(schema, dimensions))
             plan = MeasurementPlan("", predicate_to_wire(rows.predicate), rows.filter, list(rows.fields))
             if subquery is not None:
                 plan = replace(plan, derived=True, windows=subquery.bucketed)
-            known[identity_of(schema)] = plan
-        measurement = MeasurementPlan(
-            name, plan.predicate, plan.filter, plan.filter_fields, derived=plan.derived, windows=plan.windows
-        )
+            known[id(schema)] = plan
+        measurement = MeasurementPlan(name, plan.predicate, plan.filter, plan.filter_fields, plan.derived, plan.windows)
         by_place.setdefault(place, []).append(measurement)
     return [SourcePlan(database, policy, plans) for (database, policy), plans in by_place.items()]
 
