@@ -58,8 +58,7 @@ class RowReader:
         self, database: str, policy: str, names: Sequence[str], patterns: Sequence[str], cancelled: Cancellation
     ) -> dict[str, MeasurementSchema]:
         """Fields and tags of the measurements with these names or RE2 patterns. Raises NotFound, ShardUnavailable."""
-        answers = await self._scatter.gather(self._schema_read(database, policy, names, patterns), cancelled)
-        return query.merge_schemas(query.decode_schema(raw) for raw in answers if isinstance(raw, bytes))
+        return await self._scatter.gather_schemas(self._schema_read(database, policy, names, patterns), cancelled)
 
     def _schema_read(self, database: str, policy: str, names: Sequence[str], patterns: Sequence[str]) -> ShardsRequest:
         request = ReadRequest("schema", database, policy, [], names=list(names), patterns=list(patterns))

@@ -151,6 +151,11 @@ class ScatterGather:
             cancelled.cancel()
             raise
 
+    async def gather_schemas(self, part: ShardsRequest, cancelled: Cancellation) -> dict[str, query.MeasurementSchema]:
+        """Return the merged responses to a schema request. Raises like ``gather``."""
+        answers = await self.gather(part, cancelled)
+        return query.merge_schemas(query.decode_schema(raw) for raw in answers if isinstance(raw, bytes))
+
     async def _gather(
         self,
         part: ShardsRequest,

@@ -71,29 +71,30 @@ class SelectExecutor:
         While one part is used the next is read, and not more, so that nothing piles up for a slow client. Close the
         generator when it is not used to its end. Both raise RequestError, NotFound, ShardUnavailable, QueryCancelled.
         """
-        started: StartedSelect | PlannedSelect | None = None
+        planned: PlannedSelect | None = None
         if cancelled.options.level is ReadLevel.ONE and not query.has_subqueries(statement):
             requests = schema_requests(self._node.metadata.state, statement, now_ns)
             places = [place for _, _, shards in requests for place in shards]
             if self._health.are_read_locally(places):
-                started = await cancelled.guard(self.work(self._local.start, statement, now_ns, cancelled))
+                planned = await cancelled.guard(self.work(self._local.start, statement, now_ns, cancelled))
             else:
                 result = await self._pushdown.ask(statement, places, now_ns, cancelled)
                 if result is not None:
                     return _single_part(result)
-        if started is None:
+        if planned is None:
             schemas = await self.schemas(statement, now_ns, cancelled)
-            started = await cancelled.guard(self.work(self._local.plan, statement, schemas, now_ns))
-        if isinstance(started, StartedSelect):
-            return self._stream(started, cancelled)
-        plans, warning = started.typed
+            planned = await cancelled.guard(self.work(self._local.plan, statement, schemas, now_ns))
+        plans, warning = planned.typed
         cancelled.options.warning = cancelled.options.warning or warning
-        results = []
-        for nested in plans:
-            if nested.inner:
-                results.append(subqueries.parts(self, nested, started.schemas, cancelled))
-            else:
-                results.append(await self.run(query.paginate(nested.plan, started.schemas), cancelled))
+        if planned.started is not None:
+            results = [self._stream(started, cancelled) for started in planned.started]
+        else:
+            results = [
+                subqueries.parts(self, nested, planned.schemas, cancelled)
+                if nested.inner
+                else await self.run(query.paginate(nested.plan, planned.schemas), cancelled)
+                for nested in plans
+            ]
         return results[0] if len(results) == 1 else interleave(results, ascending=statement.ascending)
 
     async def run(self, steps: Steps, cancelled: Cancellation) -> AsyncGenerator[AnswerPart, None]:
@@ -203,8 +204,7 @@ class SelectExecutor:
         found: dict[Source, dict[str, MeasurementSchema]] = {}
         for key, request, places in schema_requests(self._node.metadata.state, statement, now_ns):
             part = ShardsRequest(request, places, None, *time_range(statement, now_ns))
-            answers = await self._scatter.gather(part, cancelled)
-            found[key] = query.merge_schemas(query.decode_schema(raw) for raw in answers if isinstance(raw, bytes))
+            found[key] = await self._scatter.gather_schemas(part, cancelled)
         return found
 
     async def shard_schemas(
@@ -223,8 +223,7 @@ class SelectExecutor:
             return {}
         wanted, patterns = ([], [""]) if names is None else (list(names), [])
         request = ReadRequest("schema", places[0].database.name, places[0].policy.name, [], b"", wanted, patterns)
-        answers = await self._scatter.gather(ShardsRequest(request, places, None, min_ns, max_ns), cancelled)
-        return query.merge_schemas(query.decode_schema(raw) for raw in answers if isinstance(raw, bytes))
+        return await self._scatter.gather_schemas(ShardsRequest(request, places, None, min_ns, max_ns), cancelled)
 
     def owners(self, database: str, policy: str, min_ns: int, max_ns: int) -> dict[int, list[ShardPlace]]:
         """The owner that a query would ask for each shard with times of a range; raises ShardUnavailable."""

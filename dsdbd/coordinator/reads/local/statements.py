@@ -41,10 +41,11 @@ class StartedSelect(msgspec.Struct):
 
 
 class PlannedSelect(msgspec.Struct):
-    """A SELECT that is planned, but not started."""
+    """The plans of a SELECT. ``started``: the first part of each plan, if this node has read all of them."""
 
     typed: TypedPlans
     schemas: Schemas
+    started: list[StartedSelect] | None = None
 
 
 class LocalStatements:
@@ -55,21 +56,21 @@ class LocalStatements:
         self._health = health
         self._executor = executor
 
-    def start(
-        self, statement: ast.Select, now_ns: int, cancelled: Cancellation
-    ) -> StartedSelect | PlannedSelect | None:
-        """Plan a SELECT, and read its first part if it has one plan and no warning.
+    def start(self, statement: ast.Select, now_ns: int, cancelled: Cancellation) -> PlannedSelect | None:
+        """Plan a SELECT without subqueries, and read the first part of each plan.
 
         Return None if not all shards can be read on this node.
         """
         try:
             planned = self._plan(statement, now_ns)
-            if (plan := _only_plan(planned.typed)) is None:
-                return planned
-            steps = query.paginate(plan, planned.schemas)
-            emit = self._advance(steps, cancelled)
+            planned.started = [self._start(one.plan, planned.schemas, cancelled) for one in planned.typed.plans]
         except (Unavailable, _NotLocal):
             return None
+        return planned
+
+    def _start(self, plan: SelectPlan, schemas: Schemas, cancelled: Cancellation) -> StartedSelect:
+        steps = query.paginate(plan, schemas)
+        emit = self._advance(steps, cancelled)
         if emit is None or not emit.last:
             return StartedSelect(steps, emit)
         return StartedSelect(steps, emit, finished(emit.plan, emit.partial, cancelled))
@@ -81,8 +82,9 @@ class LocalStatements:
         """
         try:
             planned = self._plan(statement, now_ns)
-            if (plan := _only_plan(planned.typed)) is None:
+            if planned.typed.warning or len(planned.typed.plans) > 1:
                 return None
+            plan = planned.typed.plans[0].plan
             steps = query.paginate(plan, planned.schemas)
             step = next(steps, None)
             # A result in several parts is fetched by the coordinator, as fast as its client reads.
@@ -155,10 +157,6 @@ class LocalStatements:
 
 class _NotLocal(Exception):
     """A step reads shards that are not on this node. No client sees it."""
-
-
-def _only_plan(typed: TypedPlans) -> SelectPlan | None:
-    return None if typed.warning or len(typed.plans) > 1 else typed.plans[0].plan
 
 
 def finished(plan: SelectPlan, partial: PartialResult, cancelled: Cancellation) -> list[SeriesBlock]:
