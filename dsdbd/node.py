@@ -264,7 +264,7 @@ async def _live(services: Services, network: Network, applications: Applications
             UnknownShards(node, services.storage, services.writer).run(),
             Monitor(node, services.storage, services.figures, services.writer).run(),
             watch_authentication(node),
-            use_new_formats(node, meta_dir),
+            use_new_formats(node),
             Renaming(node, services.own_vote, bootstrap).run(),
             follow_setting(node, services.membership),
             use_disks(services),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from typing import TYPE_CHECKING
 
@@ -11,12 +12,10 @@ from dsdbd.cluster.health import HealthRegistry
 from dsdbd.cluster.rpc.refused_peers import RefusedPeers
 from dsdbd.cluster.shard_map import ShardMap
 from dsdbd.cluster.statistics import Statistics
-from dsdbd.meta.identity import Phase
+from dsdbd.meta.identity import Phase, save_identity
 from dsdbd.system.loop_lag import LoopLag
 
 if TYPE_CHECKING:
-    import asyncio
-
     from dsdbd.cluster.join_progress import JoinProgress
     from dsdbd.cluster.rpc.client import PeerClient
     from dsdbd.config import Config
@@ -70,6 +69,7 @@ class LocalNode(msgspec.Struct, dict=True):
         """Note the start of the process, and index the shards."""
         self.started_ns = self.clock.now_ns()
         self._started_s = time.monotonic()
+        self._saving_identity = asyncio.Lock()
         self.shards = ShardMap(self.metadata, lambda: self.data_id)
         self.metadata.on_change(lambda state: self.peers.security.follow(state.feature_level))
 
@@ -106,6 +106,16 @@ class LocalNode(msgspec.Struct, dict=True):
         As ``metadata`` names them: a node that has just started needs a barrier before it.
         """
         return {self.uuid, *(one.uuid for one in self.metadata.state.nodes)}
+
+    async def save_identity(self, **changes: object) -> None:
+        """Store the current ``identity``; ``changes`` apply only to the file. Raises OSError.
+
+        Concurrent calls take turns, and each reads the identity in its turn, so the newest state is stored last.
+        """
+        async with self._saving_identity:
+            assert self.identity is not None
+            stored = msgspec.structs.replace(self.identity, **changes)
+            await asyncio.to_thread(save_identity, self.config.meta.dir, stored)
 
     def fail(self, error: DSDBError) -> None:
         """End the daemon with this error; the first one counts. Call it on the event loop."""

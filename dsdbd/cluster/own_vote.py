@@ -20,7 +20,7 @@ import structlog
 
 from dsdbd.cluster.metadata_follower import MetadataFollower
 from dsdbd.errors import DSDBError, MembershipRefused, StartError, StorageCorrupt
-from dsdbd.meta.identity import Phase, replace_member, save_identity
+from dsdbd.meta.identity import Phase, replace_member
 from dsdbd.meta.raft import RaftNode, RaftTimings
 from dsdbd.meta.raft_backend import MetadataStateMachine, RaftBackend, creates_objects
 from dsdbd.meta.stored_metadata import CACHE_NAME, read_metadata, write_cache
@@ -110,7 +110,7 @@ class OwnVote:
             # The phase is ``joining`` on disk only: the running node remains a member and keeps serving requests.
             node.identity = msgspec.structs.replace(self._identity, tcp_addr=node.addresses.tcp, voters=voters)
             joining = msgspec.structs.replace(node.identity, phase=Phase.JOINING)
-            await asyncio.to_thread(save_identity, node.config.meta.dir, joining)
+            await node.save_identity(phase=Phase.JOINING)
             await self._end_backend(node.metadata.backend)
             await self._start_raft()
             return joining
@@ -176,7 +176,7 @@ class OwnVote:
 
     async def _store(self, **changes: object) -> None:
         self._node.identity = msgspec.structs.replace(self._identity, **changes)
-        await asyncio.to_thread(save_identity, self._node.config.meta.dir, self._node.identity)
+        await self._node.save_identity()
 
     def _make_follower(self, first_nodes: tuple[str, ...]) -> MetadataFollower:
         node = self._node

@@ -8,6 +8,7 @@ because a node that lost its identity may also have lost its votes.
 from __future__ import annotations
 
 import enum
+import threading
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -25,6 +26,8 @@ FORMAT = 2
 damaged, refuses to start with it. 1 is the same without such segments."""
 MOVE_ASIDE = "move its meta, data, wal and hh directories to another place (never delete what may be the only copy)"
 """Advice for the directories of a machine that is to become a new node."""
+_WRITING = threading.Lock()
+"""Writers share one temporary file, and a write continues after its task is cancelled."""
 
 
 class Phase(enum.Enum):
@@ -91,7 +94,8 @@ def load_identity(meta_dir: Path) -> Identity | None:
 def save_identity(meta_dir: Path, identity: Identity) -> None:
     """Store the identity; durable on return."""
     data = msgspec.json.format(msgspec.json.encode(identity), indent=2)
-    write_atomic(meta_dir / FILE_NAME, data + b"\n", mode=0o640)
+    with _WRITING:
+        write_atomic(meta_dir / FILE_NAME, data + b"\n", mode=0o640)
 
 
 def is_being_renamed(identity: Identity) -> bool:

@@ -8,24 +8,22 @@ from typing import TYPE_CHECKING
 import msgspec
 import structlog
 
-from dsdbd.meta.identity import FORMAT, save_identity
+from dsdbd.meta.identity import FORMAT
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from dsdbd.cluster.local_node import LocalNode
 
 log = structlog.get_logger("node")
 _CHECK_EVERY_S = 1.0
 
 
-async def use_new_formats(node: LocalNode, meta_dir: Path) -> None:
+async def use_new_formats(node: LocalNode) -> None:
     """Once no node runs the first release, write formats that it cannot read, and have it refuse the directories."""
     assert node.identity is not None
     while node.identity.format < FORMAT:
         if node.metadata.state.feature_level >= 1:
             try:
-                await asyncio.to_thread(save_identity, meta_dir, msgspec.structs.replace(node.identity, format=FORMAT))
+                await node.save_identity(format=FORMAT)
                 node.identity = msgspec.structs.replace(node.identity, format=FORMAT)
                 return
             except OSError as error:

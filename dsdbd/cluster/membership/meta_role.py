@@ -15,7 +15,6 @@ from dsdbd.cluster.membership.messages import LeaveRequest, encode
 from dsdbd.cluster.membership.renaming.registration import take_data_role
 from dsdbd.errors import DSDBError, MembershipRefused, MetaRefused
 from dsdbd.meta.commands import CreateMetaNode
-from dsdbd.meta.identity import save_identity
 from dsdbd.meta.results import NodeRegistered
 from dsdbd.meta.state import ROLE_SWITCHED_OFF, Role
 from dsdbd.system.clock import until_beat_s
@@ -88,7 +87,7 @@ async def _register(node: LocalNode) -> None:
     assert node.identity is not None
     follows = node.metadata.raft is None
     node.identity = msgspec.structs.replace(node.identity, meta_id=result.value.id, follows=follows)
-    await asyncio.to_thread(save_identity, node.config.meta.dir, node.identity)
+    await node.save_identity()
     log.info("meta role added", meta_id=result.value.id)
 
 

@@ -11,7 +11,7 @@ import structlog
 from dsdbd.cluster.membership.admission import removed_reason
 from dsdbd.cluster.membership.bootstrap import hello
 from dsdbd.errors import DSDBError, ForeignCluster, NodeRemoved, RemovedError
-from dsdbd.meta.identity import MOVE_ASIDE, save_identity
+from dsdbd.meta.identity import MOVE_ASIDE
 from dsdbd.system.clock import until_beat_s
 
 if TYPE_CHECKING:
@@ -67,7 +67,7 @@ class RemovalWatch:
         assert node.identity is not None
         log.warning("data role removed, continuing as a meta node", data_id=node.identity.data_id)
         node.identity = msgspec.structs.replace(node.identity, data_id=None)
-        await asyncio.to_thread(save_identity, node.config.meta.dir, node.identity)
+        await node.save_identity()
 
     async def _ask_members(self) -> None:
         """Ask other members while there is no leader: Raft never tells a node that was down of its removal."""

@@ -11,7 +11,6 @@ import structlog
 from dsdbd.cluster.membership.renaming.announcement import addresses_by_uuid, refuse_second_process
 from dsdbd.errors import DSDBError, IdentityError, MetaRefused
 from dsdbd.meta.commands import CreateDataNode, CreateMetaNode, CreateQueryNode, SetZone
-from dsdbd.meta.identity import save_identity
 from dsdbd.meta.results import NodeRegistered
 from dsdbd.meta.state import Role
 
@@ -91,7 +90,7 @@ async def _follow_registration(node: LocalNode) -> None:
     assert node.identity is not None
     if node.metadata.raft is None and node.identity.tcp_addr != node.addresses.tcp:
         former, node.identity = node.identity, msgspec.structs.replace(node.identity, tcp_addr=node.addresses.tcp)
-        await asyncio.to_thread(save_identity, node.config.meta.dir, node.identity)
+        await node.save_identity()
         log.warning("node address changed", address=node.addresses.tcp, former=former.tcp_addr)
 
 
@@ -101,5 +100,5 @@ async def take_data_role(node: LocalNode) -> None:
     result = await node.metadata.propose(CreateDataNode(node.uuid, node.addresses.data_http, node.addresses.tcp))
     assert isinstance(result.value, NodeRegistered)
     node.identity = msgspec.structs.replace(node.identity, data_id=result.value.id)
-    await asyncio.to_thread(save_identity, node.config.meta.dir, node.identity)
+    await node.save_identity()
     log.info("data role added", data_id=node.data_id)
