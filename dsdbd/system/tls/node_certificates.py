@@ -13,6 +13,7 @@ import os
 import ssl
 import tempfile
 from datetime import UTC, datetime
+from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
 from dsdbd.errors import ConfigError
@@ -103,7 +104,9 @@ def digest_of(certificate: bytes) -> str:
     return hashlib.sha256(certificate).hexdigest()
 
 
+@lru_cache(maxsize=16)
 def _authority_key(secret: bytes) -> Ed25519PrivateKey:
+    """Derive the key. The result is cached, because a secret renewal rebuilds the contexts at every step."""
     # Loaded here, because a node on loopback needs no certificate.
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 

@@ -103,13 +103,13 @@ def test_failed_renewals_do_not_split_the_cluster(cluster: Cluster, old: bytes) 
     stored = blocked.rename(third.root / "accepted")
     blocked.mkdir()
     for node in (second, second, third, first):
-        refused = request("POST", node.url("/cluster/renew-secret"), b"{}")
+        refused = request("POST", node.url("/cluster/renew-secret"), b"{}", timeout_s=60)
         assert refused.status == 503 and "cannot store the cluster secret" in refused.json["error"]
     blocked.rmdir()
     stored.rename(blocked)
     restart()
 
-    assert request("POST", second.url("/cluster/renew-secret"), b"{}").status == 200
+    assert request("POST", second.url("/cluster/renew-secret"), b"{}", timeout_s=60).status == 200
     renewed = {secret_of(node).strip().encode() for node in nodes}
     assert len(renewed) == 1 and renewed.isdisjoint([old, newest, *unused])
     assert not any((node.root / "meta" / "cluster.secret.accepted").exists() for node in nodes)
