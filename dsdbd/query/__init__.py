@@ -52,7 +52,7 @@ from dsdbd.query.plan.by_types import TypedPlans, plan_by_types
 from dsdbd.query.plan.deletion import MAX_NS, MIN_NS, Deletion, ValueDeletion, depends_on_fields, plan_deletions
 from dsdbd.query.plan.planner import plan_select
 from dsdbd.query.plan.prepared import PreparedPlan, prepare
-from dsdbd.query.plan.sources import divide_by_types, qualify_sources, select_measurements, sources_of
+from dsdbd.query.plan.sources import divide_by_types, pin_fields, qualify_sources, select_measurements, sources_of
 from dsdbd.query.plan.subqueries import NestedPlan, has_subqueries
 from dsdbd.query.plan.subquery_scope import read_range, subquery_source
 from dsdbd.query.schema import MeasurementSchema, decode_schema, encode_schema, merge_schemas, shard_schema
@@ -120,6 +120,7 @@ __all__ = [
     "merge_schemas",
     "new_listing",
     "paginate",
+    "pin_fields",
     "plan_by_types",
     "plan_deletions",
     "plan_select",

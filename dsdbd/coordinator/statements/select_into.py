@@ -80,9 +80,14 @@ class SelectInto(msgspec.Struct, frozen=True):
         target = named.target
         assert target is not None
         written = 0
+        has_many = len(named.sources) > 1 or any(
+            isinstance(one, ast.Measurement) and one.regex for one in named.sources
+        )
+        if named.condition is not None and (has_many or len(self._by_group(named)) > 1):
+            named = query.pin_fields(named, await self.reads.schemas(named, now_ns, cancelled))
         for part in self._by_group(named):
             statements = [part]
-            if len(named.sources) > 1 or any(isinstance(one, ast.Measurement) and one.regex for one in named.sources):
+            if has_many:
                 statements = _divided(part, await self.reads.schemas(part, now_ns, cancelled), now_ns)
             for one in statements:
                 written += await self._copy(one, target, now_ns, cancelled)

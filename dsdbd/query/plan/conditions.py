@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Collection
+
 import msgspec
 
 from dsdbd.errors import RequestError
@@ -48,6 +50,44 @@ def split_row_condition(condition: ast.Expr | None, schema: MeasurementSchema) -
         combined = part_filter if combined is None else Op("AND", combined, part_filter)
     fields = sorted({name for part_filter in filters for name in _field_names(part_filter)})
     return RowCondition(flattened(AllOf(tuple(predicates))), combined, tuple(fields))
+
+
+def without_absent_fields(condition: ast.Expr, schema: MeasurementSchema, whole: MeasurementSchema) -> ast.Expr:
+    """Make each comparison false whose name is a field in ``whole``, but neither a field nor a tag in ``schema``.
+
+    Such a name would otherwise be an empty tag, and ``status != 'ok'`` would match every point of the measurement.
+    """
+
+    def is_absent(expr: ast.Expr) -> bool:
+        if type(expr) is not ast.VarRef or expr.type is not None:
+            return False
+        return expr.name in whole.fields and expr.name not in schema.fields and expr.name not in schema.tags
+
+    return _rewrite_comparisons(
+        condition, lambda one: ast.BooleanLiteral(False) if is_absent(one.lhs) or is_absent(one.rhs) else one
+    )
+
+
+def with_field_casts(condition: ast.Expr, names: Collection[str]) -> ast.Expr:
+    """Add ``::field`` to these names where they are compared."""
+
+    def cast(expr: ast.Expr) -> ast.Expr:
+        if type(expr) is ast.VarRef and expr.type is None and expr.name in names:
+            return ast.VarRef(expr.name, "field")
+        return expr
+
+    return _rewrite_comparisons(condition, lambda one: ast.BinaryExpr(one.op, cast(one.lhs), cast(one.rhs)))
+
+
+def _rewrite_comparisons(expr: ast.Expr, rewrite: Callable[[ast.BinaryExpr], ast.Expr]) -> ast.Expr:
+    match expr:
+        case ast.ParenExpr(inner):
+            return ast.ParenExpr(_rewrite_comparisons(inner, rewrite))
+        case ast.BinaryExpr("AND" | "OR" as op, lhs, rhs):
+            return ast.BinaryExpr(op, _rewrite_comparisons(lhs, rewrite), _rewrite_comparisons(rhs, rewrite))
+        case ast.BinaryExpr():
+            return rewrite(expr)
+    return expr
 
 
 def tags_only_predicate(condition: ast.Expr | None) -> TagPredicate:

@@ -1,8 +1,8 @@
 """Plans DELETE and DROP SERIES: the series, time ranges and values to delete in each measurement.
 
-A condition selects the same points as in SELECT, with one exception. SELECT treats every name that is not a field as a
-tag, so ``status != 'ok'`` matches all points of a measurement that has no ``status`` at all. In a delete, a name that
-is or was a field anywhere in the statement's scope matches only points that have a field or tag of that name.
+A condition selects the same points as in SELECT, with one exception. SELECT treats a name as a tag if none of its
+sources has such a field, so ``status != 'ok'`` can match all points of a measurement without ``status``. In a delete, a
+name that is or was a field anywhere in the statement's scope matches only points that have a field or tag of that name.
 """
 
 from __future__ import annotations

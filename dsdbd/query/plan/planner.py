@@ -36,7 +36,7 @@ from dsdbd.query.logical_plan import (
     predicate_to_wire,
 )
 from dsdbd.query.plan.calls import add_top_bottom_columns, call_type, check_input_type, plan_aggregate, plan_transform
-from dsdbd.query.plan.conditions import constant, split_row_condition
+from dsdbd.query.plan.conditions import constant, split_row_condition, without_absent_fields
 from dsdbd.query.plan.select_list import column_names, expand_dimensions, expand_fields, is_time_column, simplify_select
 from dsdbd.query.plan.subquery_scope import OuterScope, condition_schema, subquery_source
 from dsdbd.query.plan.validation import check_select, group_by_time
@@ -175,7 +175,10 @@ class Planner:
             OutputColumn(name, self._expr(field.expr)) for name, field in zip(column_names(fields), fields, strict=True)
         ]
         read = self.measurements if self._reads_fields() else []
-        ranges = [PlanPart(low, high, _source_plans(read, condition, dimensions)) for condition, low, high in parts]
+        ranges = [
+            PlanPart(low, high, _source_plans(read, condition, dimensions, self.source_schema))
+            for condition, low, high in parts
+        ]
         plan = SelectPlan(
             min_ns=ranges[0].min_ns,
             max_ns=ranges[-1].max_ns,
@@ -454,6 +457,7 @@ def _source_plans(
     measurements: list[tuple[tuple[str, str], str, MeasurementSchema]],
     condition: ast.Expr | None,
     dimensions: list[str],
+    whole: MeasurementSchema,
 ) -> list[SourcePlan]:
     by_place: dict[tuple[str, str], list[MeasurementPlan]] = {}
     known: dict[int, MeasurementPlan] = {}
@@ -461,7 +465,12 @@ def _source_plans(
         plan = known.get(id(schema))
         if plan is None:
             subquery = schema.subquery
-            rows = split_row_condition(condition, schema if subquery is None else condition_schema(schema, dimensions))
+            if subquery is not None:
+                rows = split_row_condition(condition, condition_schema(schema, dimensions))
+            elif condition is None or schema is whole:
+                rows = split_row_condition(condition, schema)
+            else:
+                rows = split_row_condition(without_absent_fields(condition, schema, whole), schema)
             plan = MeasurementPlan("", predicate_to_wire(rows.predicate), rows.filter, list(rows.fields))
             if subquery is not None:
                 plan = replace(plan, derived=True, windows=subquery.bucketed)

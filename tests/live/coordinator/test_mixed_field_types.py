@@ -186,3 +186,14 @@ def test_select_into_downsamples_the_numbers_next_to_strings(nodes: list[Daemon]
     found = result(nodes[0], "SELECT max, sum FROM hourly./^raw_/", db="e")["series"]
     assert [one["values"][0][1:] for one in found] == [[1.5, 1], [None, 2], [3, 3]]
     assert nodes[0].rows("SHOW FIELD KEYS FROM hourly.raw_c", db="e") == [["max", "integer"], ["sum", "integer"]]
+
+
+def test_a_field_of_one_source_is_not_an_empty_tag_in_another(nodes: list[Daemon]) -> None:
+    write(nodes[0], 'has_a f=1,status="ok" 1', 'has_a f=2,status="bad" 2', "has_b f=3 1", 'has_c f="on" 1')
+    write(nodes[0], f'has_a f="off" {WEEK_S}')
+    for node in nodes:
+        assert node.rows("SELECT f FROM /^has_/ WHERE status != 'ok'", db="e", epoch="s") == [[2, 2]]
+    for sources in ("/^has_/", "has_a"):
+        assert nodes[0].rows(f"SELECT f INTO copied FROM {sources} WHERE status != 'ok'", db="e")[0][1] == 1
+    write(nodes[0], "has_d,status=bad f=4 3")
+    assert nodes[0].rows("SELECT f FROM /^has_/ WHERE status != 'ok'", db="e", epoch="s") == [[2, 2], [3, 4]]
