@@ -15,7 +15,8 @@ if TYPE_CHECKING:
     from tests.live.daemons import Daemon
 
 pytestmark = [pytest.mark.slow]
-STEP_S = 5.0
+STEP_S = 600.0
+SERIES = [f"s{number}" for number in range(8)]
 
 
 @pytest.fixture(scope="module")
@@ -38,28 +39,47 @@ def wrong(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[list[Daemo
         made.close()
 
 
-def test_of_two_confirmed_writes_the_later_one_counts(wrong: tuple[list[Daemon], Clock]) -> None:
-    """Each point is written through a node whose clock has just been set ahead, and at once through another one.
+def restart_ahead(nodes: list[Daemon], clock: Clock, ahead_s: float) -> None:
+    """Restart the first node with its clock ahead, without making it issue a version.
 
-    That one owns a copy of two shards out of three. It may hear of the newer versions before the second write; of eight
-    points that is at most some.
+    A running node would correct the jump within a moment. Two versions could then be less than three seconds apart, and
+    their order is not guaranteed. After a restart no two clocks agree, so the node keeps its own time.
+    """
+    nodes[0].stop()
+    clock.shift(ahead_s)
+    nodes[0].start()
+    body = "\n".join(f"m,s={series} other=0 2" for series in SERIES)
+    wait_until(lambda: all(row["state"] == "up" for row in nodes[0].status()["nodes"]), "it reaches the other nodes")
+    wait_until(
+        lambda: all(node.write(body, db="d", consistency="all").status == 204 for node in nodes[1:]),
+        "the other nodes reach it",
+    )
+
+
+def test_of_two_confirmed_writes_the_later_one_counts(wrong: tuple[list[Daemon], Clock]) -> None:
+    """Each point is written through a node whose clock is ahead, and immediately afterwards through another node.
+
+    The second node owns two of the three shards, and may hear of the newer version before the write. The points are
+    therefore written until at least one write has needed a new version.
     """
     nodes, clock = wrong
-    lines = [f"m,s=s{number} v=0 1" for number in range(8)]
-    assert nodes[0].write("\n".join(lines), db="d", consistency="all").status == 204
-    for number in range(8):
-        # Soon, or later, the node goes by the right time again: in both cases each jump leads beyond the one before.
-        clock.shift(STEP_S * 3**number)
-        for value, node in enumerate((nodes[0], nodes[1 + number % 2]), 1):
-            assert node.write(f"m,s=s{number} v={value} 1", db="d", consistency="quorum").status == 204
-    for node in nodes:
-        assert node.rows("SELECT v FROM m GROUP BY s", db="d", epoch="ns", consistency="quorum") == [[1, 2]] * 8
-    assert any("write re-versioned" in node.log for node in nodes[1:])
+    for step in range(1, 50):
+        restart_ahead(nodes, clock, STEP_S * step)
+        series, second = SERIES[step % len(SERIES)], nodes[1 + step % 3 % 2]
+        before = second.log.count("write re-versioned")
+        for value, node in enumerate((nodes[0], second), 1):
+            assert node.write(f"m,s={series} v={value} 1", db="d", consistency="quorum").status == 204
+        for node in nodes:
+            statement = f"SELECT v FROM m WHERE s = '{series}'"
+            assert node.rows(statement, db="d", epoch="ns", consistency="quorum") == [[1, 2]]
+        if step >= 3 and second.log.count("write re-versioned") > before:
+            return
+    pytest.fail("no write needed a new version")
 
 
 def test_a_deletion_after_them_hides_them(wrong: tuple[list[Daemon], Clock]) -> None:
     nodes, clock = wrong
-    clock.shift(STEP_S * 3**8)
+    restart_ahead(nodes, clock, STEP_S * 50)
     assert nodes[0].write("gone,s=a v=1 1", db="d", consistency="quorum").status == 204
     nodes[1].query("DELETE FROM gone", db="d")
     assert nodes[2].rows("SELECT v FROM gone", db="d", consistency="quorum") == []
