@@ -90,6 +90,8 @@ class OwnVote:
             if not node.config.meta.enabled or self._identity.meta_id is None:
                 raise MembershipRefused(f"{node.addresses.tcp} may not vote: [meta] enabled is false there")
             if raft is not None and not raft.status().removed:
+                # A node that is changing its address is a learner already, and must now keep its log.
+                self._offered_s = time.monotonic()
                 return
             await self._store(follows=True, voters=voters, recovered_ns=recovered_ns, tcp_addr=node.addresses.tcp)
             await self._end_backend(node.metadata.backend)
@@ -129,7 +131,9 @@ class OwnVote:
                     await self._store(follows=False, meta_id=None)
                 return
             if may_return and time.monotonic() - self._offered_s < _CATCH_UP_S:
-                # The log that it catches up with tells of an earlier vote and its end.
+                # The offer is newer than the end of an earlier vote, and than a join response that gave no vote.
+                if self._identity.follows:
+                    await self._store(follows=False)
                 return
             if may_return:
                 log.info("vote given to another node, following the metadata")

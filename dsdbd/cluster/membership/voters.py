@@ -52,6 +52,9 @@ class Voters:
         """Make a learner a voter once it is connected and has caught up. Raises Unavailable."""
         deadline_s = asyncio.get_running_loop().time() + CATCH_UP_S
         while True:
+            if (moved := self._node.peers.current(address)) != address:
+                # The node will leave this address, and nobody would use or remove the vote.
+                raise Unavailable(f"{address} cannot get a vote: its node has moved to {moved}")
             raft = self.led()
             if raft is None:
                 raise NoLeader("the lead moved to another node meanwhile; the newcomer asks again")

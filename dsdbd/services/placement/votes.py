@@ -69,7 +69,7 @@ class Votes(LeaderJob):
         if raft is None or self._voters.are_changing or state.feature_level < 2:
             self._away_since_s.clear()
             return None
-        # A vote may still belong to a former address of its node.
+        # A vote, and a registration too, may still have the former address of its node.
         status, current = raft.status(), node.peers.current
         voters = {current(one) for one in status.voters}
         own = node.addresses.tcp
@@ -79,9 +79,11 @@ class Votes(LeaderJob):
         candidates = []
         for one in state.meta_nodes:
             # A voter counts as there when Raft reaches it, whatever else the machine answers.
-            address = one.tcp_addr
+            address = current(one.tcp_addr)
             is_paused = now_ns < one.paused_until_ns
-            may_take_one = address not in silent and not is_paused and self._unfit_until_s.get(address, 0.0) < now_s
+            may_take_one = (
+                one.tcp_addr not in silent and not is_paused and self._unfit_until_s.get(address, 0.0) < now_s
+            )
             is_there = address in connected if address in voters else may_take_one
             if is_there:
                 self._away_since_s.pop(address, None)
