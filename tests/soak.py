@@ -29,7 +29,16 @@ ROOT = Path(__file__).resolve().parents[1]
 MODEL, PROPERTIES, FUZZER = "model-based test", "property tests", "fuzzer"
 _SHARES = {MODEL: 0.6, PROPERTIES: 0.33, FUZZER: 0.07}
 """Each kind's share of the time. The others take over the share of the property tests once these have all run."""
-_SCENARIOS = ((1, "mixed"), (3, "mixed"), (1, "low"), (1, "real"), (3, "low"), (1, "mixed"), (3, "real"))
+_SCENARIOS = (
+    (1, "mixed"),
+    (3, "mixed"),
+    (1, "extreme"),
+    (1, "low"),
+    (1, "real"),
+    (3, "extreme"),
+    (3, "low"),
+    (3, "real"),
+)
 _STEPS = 150
 _FILES_PER_JOB = 8
 _FUZZER_S = 30.0

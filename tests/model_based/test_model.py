@@ -18,6 +18,7 @@ SCENARIOS = (
     Scenario(seed=66, nodes=1, thresholds="mixed", steps=42),
     Scenario(seed=156, nodes=1, thresholds="mixed", steps=28),
     Scenario(seed=11, nodes=1, thresholds="low", steps=33),
+    Scenario(seed=911, nodes=1, thresholds="extreme", steps=15),
     Scenario(seed=24, nodes=1, thresholds="real", steps=12),
     Scenario(seed=1164, nodes=3, thresholds="mixed", steps=18),
 )

@@ -6,10 +6,11 @@ import ast
 import importlib
 from pathlib import Path
 
+import pytest
 from msgspec import structs
 
 import dsdbd.storage
-from tests.model_based.thresholds import LOWERED, NOT_LOWERED, SETTINGS
+from tests.model_based.thresholds import LOWERED, NOT_LOWERED, SETTINGS, choose_thresholds
 
 
 def size_constants() -> dict[str, float]:
@@ -36,7 +37,9 @@ def test_every_storage_constant_is_lowered_or_has_a_reason_not_to_be() -> None:
     assert size_constants().keys() ^ set(listed) == set(), "add these to thresholds.py, or remove them from it"
 
 
-def test_lowered_values_are_below_the_real_ones() -> None:
+@pytest.mark.parametrize("mode", ["low", "extreme"])
+def test_lowered_values_are_below_the_real_ones(mode: str) -> None:
     real = size_constants()
-    lowered = {f"{module}.{name}": value for module, values in LOWERED.items() for name, value in values.items()}
+    chosen = choose_thresholds(mode, 0)
+    lowered = {f"{module}.{name}": value for module, values in chosen.items() for name, value in values.items()}
     assert [name for name, value in lowered.items() if value >= real[name]] == []

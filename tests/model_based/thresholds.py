@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import random
 
-MODES = ("real", "low", "mixed")
-"""No threshold is lowered; all are; the seed selects about half of them."""
+MODES = ("real", "low", "mixed", "extreme")
+"""No threshold is lowered; all are; the seed selects about half of them; all are, and ``EXTREME`` takes precedence."""
 
 SETTINGS = "settings"
 """The entry of ``LOWERED`` that lists fields of ``StoreSettings`` instead of module constants."""
@@ -84,6 +84,27 @@ LOWERED: dict[str, dict[str, int]] = {
     },
 }
 
+EXTREME: dict[str, dict[str, int]] = {
+    "catalog.series_catalog": {"MOST_SERIES": 4, "_MOST_NEW": 2},
+    "digest.export": {"PIECE_BYTES": 32},
+    "index.key_order": {"_WORD": 512},
+    "index.known_keys": {"_MAX_BYTES": 64},
+    "index.select": {"_MANY": 2},
+    "measurement.head_table": {"_FAN": 2, "_QUICK_VALUES": 4, "_QUICK_BLOCKS": 2},
+    "measurement.head_values": {"_SORTED_ROWS": 4},
+    "segment.columns": {"_SPAN_BYTES": 2048},
+    "segment.format": {"ROW_GROUP_ROWS": 2, "ROW_GROUP_BYTES": 16},
+    "shard.shared_flush": {"_LARGE": 6, "_PORTION": 4},
+    SETTINGS: {
+        "head_max_bytes": 2048,
+        "head_total_bytes": 4096,
+        "merge_max_bytes": 4096,
+        "merge_memory_bytes": 128,
+        "read_cache_bytes": 256,
+    },
+}
+"""Second values for the thresholds that the generated data rarely crosses at their value in ``LOWERED``."""
+
 NOT_LOWERED: dict[str, tuple[str, ...]] = {
     "part of a file format or an encoding": (
         "blocks.hidden_times.NOTHING",
@@ -156,6 +177,8 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
 
 def choose_thresholds(mode: str, seed: int) -> dict[str, dict[str, int]]:
     """Return the part of ``LOWERED`` that a run uses. Adding a threshold does not change the choice of the others."""
+    if mode == "extreme":
+        return {module: values | EXTREME.get(module, {}) for module, values in LOWERED.items()}
     share = {"real": 0.0, "low": 1.0, "mixed": 0.5}[mode]
     return {
         module: {
