@@ -197,3 +197,12 @@ def test_a_field_of_one_source_is_not_an_empty_tag_in_another(nodes: list[Daemon
         assert nodes[0].rows(f"SELECT f INTO copied FROM {sources} WHERE status != 'ok'", db="e")[0][1] == 1
     write(nodes[0], "has_d,status=bad f=4 3")
     assert nodes[0].rows("SELECT f FROM /^has_/ WHERE status != 'ok'", db="e", epoch="s") == [[2, 2], [3, 4]]
+
+
+def test_a_cast_previews_a_delete_of_another_type(nodes: list[Daemon]) -> None:
+    write(nodes[0], "preview value=1 10", f"preview value=true {WEEK_S}", f"preview value=false {WEEK_S + 1}")
+    preview = "SELECT value::boolean FROM preview WHERE value = true"
+    assert nodes[0].rows(preview, db="e", epoch="s") == [[WEEK_S, True]]
+    nodes[0].rows("DELETE FROM preview WHERE value = true", db="e")
+    assert nodes[0].rows(preview, db="e") == []
+    assert nodes[0].rows("SELECT count(value) FROM preview", db="e")[0][1] == 2
