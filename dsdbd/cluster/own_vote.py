@@ -60,6 +60,7 @@ class OwnVote:
         self._marks = marks
         self._listener: RaftListener | None = None
         self._changing = asyncio.Lock()
+        self._started = asyncio.Event()
         self._offered_s = float("-inf")
 
     async def start(self, listener: RaftListener) -> None:
@@ -71,16 +72,19 @@ class OwnVote:
         identity, is_member = self._identity, self._identity.phase is Phase.MEMBER
         if identity.follows or (identity.meta_id is None if is_member else not self._node.config.meta.enabled):
             await self._make_follower(identity.voters).start()
-            return
-        self._refuse_lost_log(identity)
-        await self._start_raft()
-        self._refuse_half_recovery(identity)
+        else:
+            self._refuse_lost_log(identity)
+            await self._start_raft()
+            self._refuse_half_recovery(identity)
+        self._started.set()
 
     async def take(self, voters: tuple[str, ...], recovered_ns: int) -> None:
         """Start Raft as a learner of these voters, who are about to give this node a vote; idempotent.
 
         Raises MembershipRefused where this node may not vote, and the errors of a start.
         """
+        # The node serves requests while it starts, and an offer at that time would start a second Raft instance.
+        await self._started.wait()
         # The offer may come before a probe has told of the recovery.
         await self.yield_to_recovery(recovered_ns)
         async with self._changing:
