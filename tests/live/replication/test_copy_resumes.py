@@ -38,6 +38,10 @@ def test_a_copy_continues_at_once_when_its_source_is_back(cluster: Cluster) -> N
         SETTLE_S,
     )
     source.start()
-    wait_until(lambda: moves(source) == [], "the copy is complete", SETTLE_S)
-    assert all(data_id(fresh) in owners for owners in owned(source, "d").values())
+    # Until a leader is elected, the restarted node may serve metadata from before the copy was assigned.
+    wait_until(
+        lambda: {data_id(fresh) in owners for owners in owned(source, "d").values()} == {True} and moves(source) == [],
+        "the copy is complete",
+        SETTLE_S,
+    )
     wait_until(lambda: said(fresh) == [], "the warning is gone", SETTLE_S)
