@@ -39,9 +39,7 @@ def test_a_copy_continues_at_once_when_its_source_is_back(cluster: Cluster) -> N
     )
     source.start()
     # Until a leader is elected, the restarted node may serve metadata from before the copy was assigned.
-    wait_until(
-        lambda: {data_id(fresh) in owners for owners in owned(source, "d").values()} == {True} and moves(source) == [],
-        "the copy is complete",
-        SETTLE_S,
-    )
+    wait_until(lambda: any(data_id(fresh) in one for one in owned(source, "d").values()), "a new owner", SETTLE_S)
+    wait_until(lambda: moves(source) == [], "the copy is complete", SETTLE_S)
+    assert all(data_id(fresh) in owners for owners in owned(source, "d").values())
     wait_until(lambda: said(fresh) == [], "the warning is gone", SETTLE_S)
