@@ -107,6 +107,12 @@ class LocalNode(msgspec.Struct, dict=True):
         """
         return {self.uuid, *(one.uuid for one in self.metadata.state.nodes)}
 
+    async def update_identity(self, **changes: object) -> None:
+        """Change ``identity`` immediately, then store it. Raises OSError."""
+        assert self.identity is not None
+        self.identity = msgspec.structs.replace(self.identity, **changes)
+        await self.save_identity()
+
     async def save_identity(self, **changes: object) -> None:
         """Store the current ``identity``; ``changes`` apply only to the file. Raises OSError.
 

@@ -97,12 +97,14 @@ class OwnVote:
                 # A node that is changing its address is a learner already, and must now keep its log.
                 self._offered_s = time.monotonic()
                 return
-            await self._store(follows=True, voters=voters, recovered_ns=recovered_ns, tcp_addr=node.addresses.tcp)
+            await node.update_identity(
+                follows=True, voters=voters, recovered_ns=recovered_ns, tcp_addr=node.addresses.tcp
+            )
             await self._end_backend(node.metadata.backend)
             await asyncio.to_thread(self._lay_aside)
             await self._start_raft()
             # From here on a missing log is an error, because it will hold votes.
-            await self._store(follows=False)
+            await node.update_identity(follows=False)
             self._offered_s = time.monotonic()
         log.info("vote offered, catching up with the voters", voters=list(voters))
 
@@ -132,12 +134,12 @@ class OwnVote:
             if node.metadata.raft is None:
                 if meta_id != self._identity.meta_id:
                     log.warning("meta role removed, continuing as a data node", meta_id=self._identity.meta_id)
-                    await self._store(follows=False, meta_id=None)
+                    await node.update_identity(follows=False, meta_id=None)
                 return
             if may_return and time.monotonic() - self._offered_s < _CATCH_UP_S:
                 # The offer is newer than the end of an earlier vote, and than a join response that gave no vote.
                 if self._identity.follows:
-                    await self._store(follows=False)
+                    await node.update_identity(follows=False)
                 return
             if may_return:
                 log.info("vote given to another node, following the metadata")
@@ -145,7 +147,7 @@ class OwnVote:
                 log.warning("meta role removed, continuing as a data node", meta_id=self._identity.meta_id)
             ended = node.metadata.backend
             follower = self._make_follower(voters)
-            await self._store(follows=may_return, voters=voters, meta_id=meta_id, tcp_addr=node.addresses.tcp)
+            await node.update_identity(follows=may_return, voters=voters, meta_id=meta_id, tcp_addr=node.addresses.tcp)
             await self._end_backend(ended)
             try:
                 await asyncio.to_thread(remove_tree, node.config.meta.dir / "raft")
@@ -167,7 +169,7 @@ class OwnVote:
             state = node.metadata.state if ended else (await asyncio.to_thread(read_metadata, directory)).state
             # It names the nodes to follow, and serves until one of them answers.
             await asyncio.to_thread(write_cache, directory / CACHE_NAME, state)
-            await self._store(follows=True, recovered_ns=recovered_ns)
+            await node.update_identity(follows=True, recovered_ns=recovered_ns)
             follower = None if ended is None else self._make_follower(identity.voters)
             await self._end_backend(ended)
             place = await asyncio.to_thread(self._lay_aside)
@@ -181,10 +183,6 @@ class OwnVote:
     def _identity(self) -> Identity:
         assert self._node.identity is not None
         return self._node.identity
-
-    async def _store(self, **changes: object) -> None:
-        self._node.identity = msgspec.structs.replace(self._identity, **changes)
-        await self._node.save_identity()
 
     def _make_follower(self, first_nodes: tuple[str, ...]) -> MetadataFollower:
         node = self._node

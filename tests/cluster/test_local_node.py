@@ -19,11 +19,7 @@ def test_concurrent_identity_changes_are_all_stored(tmp_path: Path) -> None:
     async def run() -> None:
         node = lone_node(tmp_path, replace(state_of(), feature_level=1))
         node.config.meta.dir.mkdir(parents=True, exist_ok=True)
-
-        async def change(**changes: object) -> None:
-            node.identity = replace(node.identity, **changes)
-            await node.save_identity()
-
+        change = node.update_identity
         for number in range(20):
             await change(format=1, follows=True)
             await asyncio.gather(use_new_formats(node), change(follows=False), change(meta_id=number))

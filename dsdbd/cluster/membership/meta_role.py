@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-import msgspec
 import structlog
 
 from dsdbd.cluster.membership.messages import LeaveRequest, encode
@@ -84,10 +83,7 @@ async def _register(node: LocalNode) -> None:
     """Become a meta node without a vote; the leader gives it one when there are too few."""
     result = await node.metadata.propose(CreateMetaNode(node.uuid, node.addresses.meta_http, node.addresses.tcp))
     assert isinstance(result.value, NodeRegistered)
-    assert node.identity is not None
-    follows = node.metadata.raft is None
-    node.identity = msgspec.structs.replace(node.identity, meta_id=result.value.id, follows=follows)
-    await node.save_identity()
+    await node.update_identity(meta_id=result.value.id, follows=node.metadata.raft is None)
     log.info("meta role added", meta_id=result.value.id)
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-import msgspec
 import structlog
 
 from dsdbd.cluster.membership.admission import removed_reason
@@ -66,8 +65,7 @@ class RemovalWatch:
         node = self._node
         assert node.identity is not None
         log.warning("data role removed, continuing as a meta node", data_id=node.identity.data_id)
-        node.identity = msgspec.structs.replace(node.identity, data_id=None)
-        await node.save_identity()
+        await node.update_identity(data_id=None)
 
     async def _ask_members(self) -> None:
         """Ask other members while there is no leader: Raft never tells a node that was down of its removal."""

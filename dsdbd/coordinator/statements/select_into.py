@@ -83,9 +83,10 @@ class SelectInto(msgspec.Struct, frozen=True):
         has_many = len(named.sources) > 1 or any(
             isinstance(one, ast.Measurement) and one.regex for one in named.sources
         )
-        if named.condition is not None and (has_many or len(self._by_group(named)) > 1):
-            named = query.pin_fields(named, await self.reads.schemas(named, now_ns, cancelled))
-        for part in self._by_group(named):
+        parts = self._by_group(named)
+        if named.condition is not None and (has_many or len(parts) > 1):
+            parts = self._by_group(query.pin_fields(named, await self.reads.schemas(named, now_ns, cancelled)))
+        for part in parts:
             statements = [part]
             if has_many:
                 statements = _divided(part, await self.reads.schemas(part, now_ns, cancelled), now_ns)

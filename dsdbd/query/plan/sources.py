@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.query.plan.conditions import with_field_casts
+from dsdbd.query.plan.subqueries import has_subqueries
 from dsdbd.query.schema import Schemas, matching_names
 
 SourceName = tuple[str | None, str | None, "str | re2._Regexp"]
@@ -45,11 +46,11 @@ def qualify_sources(select: ast.Select, database: str | None, default_policy: Ca
 
 
 def pin_fields(select: ast.Select, schemas: Schemas) -> ast.Select:
-    """Cast the fields in the condition, so that they stay fields when parts of the statement run separately.
+    """Cast the fields in the condition, so that they remain fields when parts of the statement run separately.
 
     A name that is a tag in any measurement is left unchanged, and so is a statement with subqueries.
     """
-    if select.condition is None or any(isinstance(source, ast.SubQuery) for source in select.sources):
+    if select.condition is None or has_subqueries(select):
         return select
     read = [schema for by_name in schemas.values() for schema in by_name.values()]
     names = {name for schema in read for name in schema.fields} - {name for schema in read for name in schema.tags}

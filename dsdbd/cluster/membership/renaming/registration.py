@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-import msgspec
 import structlog
 
 from dsdbd.cluster.membership.renaming.announcement import addresses_by_uuid, refuse_second_process
@@ -89,8 +88,8 @@ async def _follow_registration(node: LocalNode) -> None:
     """Note the new address of a node without a vote: nothing else belongs to the former one."""
     assert node.identity is not None
     if node.metadata.raft is None and node.identity.tcp_addr != node.addresses.tcp:
-        former, node.identity = node.identity, msgspec.structs.replace(node.identity, tcp_addr=node.addresses.tcp)
-        await node.save_identity()
+        former = node.identity
+        await node.update_identity(tcp_addr=node.addresses.tcp)
         log.warning("node address changed", address=node.addresses.tcp, former=former.tcp_addr)
 
 
@@ -99,6 +98,5 @@ async def take_data_role(node: LocalNode) -> None:
     assert node.identity is not None
     result = await node.metadata.propose(CreateDataNode(node.uuid, node.addresses.data_http, node.addresses.tcp))
     assert isinstance(result.value, NodeRegistered)
-    node.identity = msgspec.structs.replace(node.identity, data_id=result.value.id)
-    await node.save_identity()
+    await node.update_identity(data_id=result.value.id)
     log.info("data role added", data_id=node.data_id)
