@@ -2,7 +2,7 @@
 
     python -m benchmarks.versions [--commit b1a06ce] [--only cpu tsbs household measurements]
 
-The part "cpu" measures the processor time of bulk writes, small writes and small queries. The other parts measure the
+The part "cpu" measures the CPU time of bulk writes, small writes and small queries. The other parts measure the
 latency of the queries of benchmarks.tsbs and benchmarks.household. A ratio above 1 means that this checkout is slower.
 
 Both daemons run all the time and are measured in turn, so that other load on the machine affects both. The other
@@ -125,7 +125,7 @@ def measure(daemon: Daemon, part: Callable[[Connection, int], int], turn: int) -
 
 
 def compare_cpu(cluster: Cluster, environ: dict[str, str], rounds: int) -> None:
-    """Print the processor time of both versions for each of ``PARTS``."""
+    """Print the CPU time of both versions for each of ``PARTS``."""
     daemons = (cluster.add(environ=environ).start(), cluster.add().start())
     for daemon in daemons:
         daemon.query("CREATE DATABASE d")
@@ -137,7 +137,7 @@ def compare_cpu(cluster: Cluster, environ: dict[str, str], rounds: int) -> None:
         before_us, now_us = (statistics.median(one[1:]) for one in used)
         ratios = sorted(now / before for before, now in zip(*(one[1:] for one in used), strict=True))
         print_line(
-            f"processor time for {name}: before {before_us:.1f} µs, now {now_us:.1f} µs;",
+            f"CPU time for {name}: before {before_us:.1f} µs, now {now_us:.1f} µs;",
             f"ratio of each round: median {statistics.median(ratios):.3f}, {ratios[0]:.3f} to {ratios[-1]:.3f}",
         )
 
@@ -196,7 +196,7 @@ def compare_latency(cluster: Cluster, environ: dict[str, str], suite: Suite, bud
                 expect_status(connections[which].post(_WRITE, body.data).status, 204)
         _wait_for_compaction(daemons)
         old_s, new_s = (cpu_s(daemon) - began_s for daemon, began_s in zip(daemons, before_s, strict=True))
-        print_line(f"processor time for import and compaction: {old_s:.2f} s, now {new_s:.2f} s; {new_s / old_s:.3f}")
+        print_line(f"CPU time for import and compaction: {old_s:.2f} s, now {new_s:.2f} s; {new_s / old_s:.3f}")
         for name, statements in suite.statements.items():
             old_ms, new_ms = _latencies_ms(connections, statements, budget_s)
             print_line(f"{name}: {old_ms:.3f} ms, now {new_ms:.3f} ms; {new_ms / old_ms:.3f}")

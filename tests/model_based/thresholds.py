@@ -103,7 +103,7 @@ EXTREME: dict[str, dict[str, int]] = {
         "read_cache_bytes": 256,
     },
 }
-"""Second values for the thresholds that the generated data rarely crosses at their value in ``LOWERED``."""
+"""Alternative values for the thresholds that the generated data rarely crosses at their value in ``LOWERED``."""
 
 NOT_LOWERED: dict[str, tuple[str, ...]] = {
     "part of a file format or an encoding": (

@@ -26,7 +26,7 @@ LATE_FACTOR = 4.0
 LATE_LEAST = 2
 """New connections in a row that must show it."""
 CONFIRMING_RTT_S = 0.1
-"""One new connection this slow confirms a suspicion, because a second one would delay the report by two round trips."""
+"""A single new connection this slow confirms a suspicion, because a further probe would delay the report."""
 DOUBT_S = 0.01
 """On older connections more than this only raises suspicion: kernels may delay an acknowledgement by 40 ms, until a
 busy program answers. A new connection is acknowledged at once."""

@@ -184,7 +184,7 @@ def store_secrets(meta_dir: Path, secrets: Sequence[bytes]) -> None:
 
 
 def _accepted_line(secret: bytes) -> bytes:
-    """Return a secret as one word. It is hex-encoded if it contains whitespace or looks hex-encoded."""
+    """Return a secret as one token. It is hex-encoded if it contains whitespace or looks hex-encoded."""
     is_plain = len(secret.split()) == 1 and not _HEX_SECRET.fullmatch(secret)
     return (secret if is_plain else b"hex:" + secret.hex().encode()) + b"\n"
 

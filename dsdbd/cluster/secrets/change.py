@@ -4,7 +4,7 @@ Every node first accepts the new secret beside the old one, then proves itself w
 A step starts when every member has confirmed the previous one, so every node accepts any secret that is in use.
 
 An interrupted change can leave the nodes using two different secrets. Each change therefore first returns all nodes to
-the secret of the node that leads it. However often a change fails, a node never has to accept more than two secrets.
+the secret of the node that leads it. Unless that secret is binary, a node never has to accept more than two secrets.
 """
 
 from __future__ import annotations

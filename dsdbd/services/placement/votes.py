@@ -69,7 +69,7 @@ class Votes(LeaderJob):
         if raft is None or self._voters.are_changing or state.feature_level < 2:
             self._away_since_s.clear()
             return None
-        # A vote, and a registration too, may still have the former address of its node.
+        # Votes and registrations may still use the old address of a node.
         status, current = raft.status(), node.peers.current
         voters = {current(one) for one in status.voters}
         own = node.addresses.tcp
