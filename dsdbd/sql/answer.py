@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from types import TracebackType
-from typing import Any
+from typing import Any, Literal, TypeAlias
 
 import msgspec
 
 from dsdbd.errors import RequestError
+
+Dialect: TypeAlias = Literal["duckdb", "postgresql"]
 
 
 class SqlError(RequestError):
@@ -37,6 +39,10 @@ class SqlSession(msgspec.Struct, frozen=True, kw_only=True):
     ``database``: whose measurements are tables without a further name; empty for none. ``time_zone``: for texts without
     an offset, and for days. ``may_read``: whether the user may read a database. ``shards``: the only ones that
     measurements are read from; none for all. So several clients share a big table without a row twice.
+
+    ``search_path``: the schemas in which a table name without a schema is looked up, in order; empty for the default
+    retention policy. ``dialect``: how the statement is interpreted. ``settings``: the PostgreSQL settings of the
+    session that differ from their defaults.
     """
 
     may_read: Callable[[str], bool]
@@ -46,6 +52,9 @@ class SqlSession(msgspec.Struct, frozen=True, kw_only=True):
     time_zone: str = "UTC"
     address: str = ""
     shards: frozenset[int] = frozenset()
+    search_path: tuple[str, ...] = ()
+    dialect: Dialect = "duckdb"
+    settings: Mapping[str, str] = {}
 
 
 class Description(msgspec.Struct, frozen=True):
