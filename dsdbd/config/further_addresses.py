@@ -43,7 +43,9 @@ def pgsql_address(config: Config) -> FurtherAddress | None:
     """The address for clients of PostgreSQL; None where it is switched off."""
     if not (config.sql.enabled and config.sql.pgsql_bind_address):
         return None
-    return _address(PGSQL, config.sql.pgsql_bind_address, split_address(config.http.bind_address)[0])
+    # An operator who disables the HTTP API does not expect the data to be readable over the network by default.
+    default_host = split_address(config.http.bind_address)[0] if config.http.enabled else "localhost"
+    return _address(PGSQL, config.sql.pgsql_bind_address, default_host)
 
 
 def optional_addresses(config: Config) -> list[FurtherAddress]:

@@ -188,7 +188,8 @@ class PgsqlListener:
     ) -> Session:
         """Tell the client all that it has to know before its first statement."""
         name = startup.parameters.get("user", "")
-        settings = SessionSettings(startup.parameters, name, is_admin=asker.is_admin)
+        dialect = self._node.config.sql.pgsql_dialect
+        settings = SessionSettings(startup.parameters, name, is_admin=asker.is_admin, dialect=dialect)
         runner = StatementRunner(self._questions, settings, asker, link.send, self._budget)
         session = Session(link, runner, self._counters)
         process, key = self._register(session)

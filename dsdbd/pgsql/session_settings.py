@@ -13,6 +13,8 @@ from dsdbd.sql.catalog.settings import SETTINGS
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
+    from dsdbd.sql.answer import Dialect
+
 REPORTED = (
     "application_name",
     "client_encoding",
@@ -49,8 +51,8 @@ _OPTION = re.compile(r"(?:-c\s*|--)([\w.-]+)=((?:\\.|[^\\\s])*)")
 class SessionSettings:
     """The values of one session. ``startup``: what its client asked for at the begin."""
 
-    def __init__(self, startup: Mapping[str, str], user: str, *, is_admin: bool) -> None:
-        given = {"session_authorization": user, "is_superuser": "on" if is_admin else "off"}
+    def __init__(self, startup: Mapping[str, str], user: str, *, is_admin: bool, dialect: str = "duckdb") -> None:
+        given = {"session_authorization": user, "is_superuser": "on" if is_admin else "off", "dsdb.dialect": dialect}
         for name, value in (*_options(startup.get("options", "")), *startup.items()):
             key = name.lower()
             if key in ("user", "database", "options", "replication") or key.startswith("_pq_."):
@@ -94,6 +96,11 @@ class SessionSettings:
     def time_zone(self) -> str:
         """In which times are written."""
         return self._values["TimeZone"]
+
+    @property
+    def dialect(self) -> Dialect:
+        """The dialect in which statements are interpreted."""
+        return "postgresql" if self._values["dsdb.dialect"] == "postgresql" else "duckdb"
 
     @property
     def statement_timeout_s(self) -> float | None:
@@ -171,6 +178,7 @@ _CHECKS: dict[str, Callable[[str], str | None]] = {
     "bytea_output": _only("hex"),
     "client_encoding": lambda value: "UTF8" if _is_utf8(value) else None,
     "datestyle": _date_style,
+    "dsdb.dialect": lambda value: value.lower() if value.lower() in ("duckdb", "postgresql") else None,
     "intervalstyle": _only("postgres"),
     "standard_conforming_strings": _only("on", "true", "yes", "1"),
     "statement_timeout": _timeout,
@@ -179,5 +187,6 @@ _CHECKS: dict[str, Callable[[str], str | None]] = {
 _HINTS = {
     "client_encoding": "This server speaks UTF8 only.",
     "datestyle": "This server writes dates as in ISO 8601 only.",
+    "dsdb.dialect": "Available values: duckdb, postgresql.",
     "timezone": "Take a name such as Europe/Berlin.",
 }

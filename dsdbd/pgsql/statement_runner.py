@@ -88,7 +88,7 @@ class StatementRunner:
         """Forgets the prepared statement of a name, or all."""
 
     def _session(self) -> SqlSession:
-        return msgspec.structs.replace(self._client, time_zone=self.settings.time_zone)
+        return msgspec.structs.replace(self._client, time_zone=self.settings.time_zone, dialect=self.settings.dialect)
 
     async def describe(self, question: Question) -> Description:
         """What a question takes and gives. Raises DSDBError."""

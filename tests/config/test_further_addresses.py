@@ -39,6 +39,9 @@ def test_a_new_installation_of_the_package_serves_this_machine_only() -> None:
         ({}, ":9071"),
         ({"HTTP_BIND_ADDRESS": "10.0.0.1:8088"}, "10.0.0.1:9071"),
         ({"SQL_PGSQL_BIND_ADDRESS": "127.0.0.1:5432"}, "127.0.0.1:5432"),
+        ({"HTTP_ENABLED": "false"}, "localhost:9071"),
+        ({"HTTP_ENABLED": "false", "HTTP_BIND_ADDRESS": "10.0.0.1:8088"}, "localhost:9071"),
+        ({"HTTP_ENABLED": "false", "SQL_PGSQL_BIND_ADDRESS": "0.0.0.0:9071"}, "0.0.0.0:9071"),
         ({"SQL_ENABLED": "false"}, None),
     ],
 )

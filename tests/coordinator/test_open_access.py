@@ -35,7 +35,8 @@ USERS = {"DSDB_HTTP_AUTH_ENABLED": "true"}
             "the API at 0.0.0.0:8083 is open",
         ),
         ({"DSDB_HTTP_ENABLED": "false", "DSDB_SQL_ENABLED": "false"}, EMPTY, ""),
-        ({"DSDB_HTTP_ENABLED": "false"}, EMPTY, "SQL at :9071 is open"),
+        ({"DSDB_HTTP_ENABLED": "false"}, EMPTY, ""),
+        ({"DSDB_HTTP_ENABLED": "false", "DSDB_SQL_PGSQL_BIND_ADDRESS": "0.0.0.0:9071"}, EMPTY, "SQL at 0.0.0.0:9071"),
         (
             {"DSDB_HTTP_BIND_ADDRESS": "127.0.0.1:8088", "DSDB_SQL_PGSQL_BIND_ADDRESS": "0.0.0.0:9071"},
             EMPTY,

@@ -71,3 +71,15 @@ def test_values_that_cannot_be_had(name: str, value: str) -> None:
 
 def test_settings_of_duckdb_have_no_effect() -> None:
     assert not SessionSettings({}, "", is_admin=True).set("threads", "1")
+
+
+def test_a_connection_overrides_the_configured_dialect() -> None:
+    assert SessionSettings({}, "", is_admin=True, dialect="postgresql").dialect == "postgresql"
+    for startup in ({"options": "-c dsdb.dialect=PostgreSQL"}, {"dsdb.dialect": "postgresql"}):
+        settings = SessionSettings(startup, "", is_admin=True)
+        settings.set("dsdb.dialect", "duckdb")
+        changed = settings.dialect
+        settings.reset()
+        assert (changed, settings.dialect) == ("duckdb", "postgresql")
+    with pytest.raises(PgsqlError, match="invalid value"):
+        settings.set("dsdb.dialect", "mysql")

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import msgspec
 
-from dsdbd.config.schema.setting import RELOADED, address, boolean, file, integer, size
+from dsdbd.config.schema.setting import RELOADED, address, boolean, choice, file, integer, size
 
 
 class SqlConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -18,9 +18,20 @@ class SqlConfig(msgspec.Struct, frozen=True, kw_only=True):
         address(
             "pgsql-bind-address",
             ":9071",
-            "Address for clients of PostgreSQL, such as psql and Grafana; without a host on that of "
-            "[http] bind-address. A taken port is only a warning. Empty: off.",
+            "Address for PostgreSQL clients, such as psql and Grafana. The default host is the host of [http] "
+            "bind-address, or localhost if [http] enabled is false. A port in use is only a warning. Empty: off.",
             optional=True,
+        ),
+    ]
+    pgsql_dialect: Annotated[
+        str,
+        choice(
+            "pgsql-dialect",
+            "duckdb",
+            "SQL dialect of PostgreSQL clients. With postgresql, a statement returns PostgreSQL's result or an error. "
+            "A connection can override it with the setting dsdb.dialect.",
+            "duckdb",
+            "postgresql",
         ),
     ]
     max_concurrent_queries: Annotated[

@@ -12,6 +12,7 @@ SETTINGS = {
     "DateStyle": "ISO, MDY",
     "default_transaction_isolation": "repeatable read",
     "default_transaction_read_only": "on",
+    "dsdb.dialect": "duckdb",
     "integer_datetimes": "on",
     "IntervalStyle": "postgres",
     "is_superuser": "off",
