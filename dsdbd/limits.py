@@ -191,6 +191,8 @@ MAX_TIME_RANGES = 1_000
 """Time ranges that one WHERE joins with OR: each is read by itself."""
 MAX_QUERY_ROWS = 20_000_000
 """Rows one statement may hold in memory on one node, at about 50 bytes and more each; above it the query is refused."""
+MAX_SQL_PUSHDOWN_GROUPS = 4_000_000
+"""Partial aggregates that a node holds for one SQL aggregate pushdown. Above this, the statement reads the rows."""
 MAX_COLUMN_TEXT_BYTES = 2 << 30
 """Distinct strings that a query holds in one column: Arrow counts their bytes with 32 bits."""
 MAX_FORECAST_VALUES = 20_000

@@ -34,7 +34,7 @@ from dsdbd.query.execution.partial_result import (
     merge,
 )
 from dsdbd.query.execution.row_batches import RowBatches, decode_batches, encode_batches, read_batches, scan_batches
-from dsdbd.query.execution.shard_runner import run_groups, run_partial
+from dsdbd.query.execution.shard_runner import run_aggregates, run_groups, run_partial
 from dsdbd.query.execution.subquery_shard import row_ranges, subquery_shards
 from dsdbd.query.explain import explain_plan
 from dsdbd.query.logical_plan import SelectPlan, decode_plan, encode_plan
@@ -130,6 +130,7 @@ __all__ = [
     "read_batches",
     "read_range",
     "row_ranges",
+    "run_aggregates",
     "run_groups",
     "run_partial",
     "scan_batches",

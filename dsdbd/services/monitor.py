@@ -19,8 +19,10 @@ if TYPE_CHECKING:
 log = structlog.get_logger("monitor")
 _SLEW_S = 0.02
 """A clock that is being corrected may be so late after ten seconds; the same turn would come twice."""
-_NO_HISTORY = frozenset(("detector", "dropped", "goneCoordinators", "replication", "retention", "shardPrecreation"))
-"""Counters that seldom change; SHOW STATS has them."""
+_NO_HISTORY = frozenset(
+    ("detector", "dropped", "goneCoordinators", "replication", "retention", "rowReads", "shardPrecreation")
+)
+"""Counters that are not stored in ``_internal``; SHOW STATS has them."""
 
 
 class Monitor:

@@ -281,9 +281,8 @@ def sql_queries(table: Table) -> list[Query]:
 
         queries[f"SELECT {aggregates} FROM {source}"] = lambda: [summary([value for _, value in table.values("value")])]
         if "host" in tags:
-            # count(*) prevents aggregate pushdown, which omits the groups that have no value in the aggregated field.
-            queries[f"SELECT host, count(*), {aggregates} FROM {source} GROUP BY host"] = lambda: [
-                [host, len(group), *summary(group)]
+            queries[f"SELECT host, {aggregates} FROM {source} GROUP BY host"] = lambda: [
+                [host, *summary(group)]
                 for host, group in _group((host, value) for _, host, value in rows(["host"], ["value"])).items()
             ]
     return [Query("sql", text, expected) for text, expected in queries.items()]

@@ -13,7 +13,7 @@ import msgspec
 from dsdbd import query
 from dsdbd.coordinator.reads.queried_shards import shards_between
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ShardsRequest
-from dsdbd.limits import SLICE_ROWS, SLICE_VALUES
+from dsdbd.limits import MAX_SQL_PUSHDOWN_GROUPS, SLICE_ROWS, SLICE_VALUES
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.paging.steps import RowEstimate
 
@@ -46,6 +46,8 @@ class RowReader:
         self._executor = executor
         self._scatter = scatter
         self._work = work
+        self._counters = {"aggregates": 0, "limitedScans": 0, "scans": 0}
+        node.statistics.register("rowReads", self._counters)
 
     def schemas_locally(
         self, database: str, policy: str, names: Sequence[str], patterns: Sequence[str]
@@ -76,31 +78,39 @@ class RowReader:
         places = self._places(plan, shards)
         if not self._health.are_read_locally(places):
             return None
+        self._counters["limitedScans" if plan.limit else "scans"] += 1
         return self._executor.stream(plan, places, cancelled)
 
     def aggregate_locally(
         self, plan: SelectPlan, cancelled: Cancellation, shards: Collection[int] = ()
     ) -> PartialResult | None:
-        """The partial result of a plan with aggregates; None where not all shards can be read on this node.
+        """Return the result of ``aggregate`` if this node can compute it alone; otherwise None.
 
         Blocks; raises as ``read_locally`` does.
         """
-        places, source = self._places(plan, shards), plan.sources[0]
+        places = self._places(plan, shards)
         if not self._health.are_read_locally(places):
             return None
-        found = self._executor.run(ReadRequest("select", source.database, source.policy, []), places, cancelled, plan)
-        assert isinstance(found, query.PartialResult), "there is no limit of rows"
+        found = self._executor.run(_aggregates_request(plan), places, cancelled, plan)
+        if not isinstance(found, query.PartialResult):
+            return None
+        self._counters["aggregates"] += 1
         return found
 
-    async def aggregate(self, plan: SelectPlan, cancelled: Cancellation, shards: Collection[int] = ()) -> PartialResult:
-        """The same from one owner of each shard."""
-        source = plan.sources[0]
-        request = ReadRequest("select", source.database, source.policy, [])
-        times = plan.min_ns, plan.max_ns
-        answers = await self._scatter.gather(
-            ShardsRequest(request, self._places(plan, shards), plan, *times), cancelled
-        )
+    async def aggregate(
+        self, plan: SelectPlan, cancelled: Cancellation, shards: Collection[int] = ()
+    ) -> PartialResult | None:
+        """Return the aggregate states and the row count of each group, read from one owner of each shard.
+
+        Returns None if there are too many groups or an owner's version cannot count rows. The caller must then read
+        the rows.
+        """
+        request = ShardsRequest(_aggregates_request(plan), self._places(plan, shards), plan, plan.min_ns, plan.max_ns)
+        answers = await self._scatter.gather(request, cancelled)
+        if any(answer == b"" for answer in answers if isinstance(answer, bytes)):
+            return None
         found: PartialResult = await cancelled.guard(self._work(merged, plan, answers))
+        self._counters["aggregates"] += 1
         return found
 
     def read(
@@ -129,6 +139,7 @@ class RowReader:
         places_of: Callable[[SelectPlan], tuple[ShardPlace, ...]],
         cancelled: Cancellation,
     ) -> AsyncGenerator[list[Any], None]:
+        self._counters["limitedScans" if plan.limit else "scans"] += 1
         source = plan.sources[0]
         goal_rows = max(min(SLICE_ROWS, SLICE_VALUES // (len(plan.refs) + 1)), 1)
         slices = query.RowSlices(RowEstimate(extents, plan.min_ns, plan.max_ns), goal_rows)
@@ -152,6 +163,11 @@ class RowReader:
         source, state = plan.sources[0], self._node.metadata.state
         places = shards_between(state, source.database, source.policy, plan.min_ns, plan.max_ns)
         return tuple(place for place in places if place.shard.id in shards) if shards else places
+
+
+def _aggregates_request(plan: SelectPlan) -> ReadRequest:
+    source = plan.sources[0]
+    return ReadRequest("aggregates", source.database, source.policy, [], most_rows=MAX_SQL_PUSHDOWN_GROUPS)
 
 
 def _batches(answers: Sequence[query.OwnerAnswer]) -> list[Any]:

@@ -34,9 +34,9 @@ if TYPE_CHECKING:
 class ReadRequest(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
     """A read of shards, sent to an owner.
 
-    ``kind``: ``schema``, ``select``, ``groups``, ``rows``, ``show`` or ``statement``. ``argument``: for a select, its
-    groups and rows the encoded plan, for a show the statement's text, for a schema nothing. A statement is a whole
-    SELECT (``pushdown``): its text is the argument, and names all that is read; ``names`` says
+    ``kind``: ``schema``, ``select``, ``groups``, ``rows``, ``aggregates``, ``show`` or ``statement``. ``argument``:
+    for a select, groups, rows and aggregates the encoded plan, for a show the statement's text, for a schema nothing. A
+    statement is a whole SELECT (``pushdown``): its text is the argument, and names all that is read; ``names`` says
     what the coordinator can finish. ``most_rows``: a select with more rows than this is answered with nothing; 0 allows
     any number. ``names`` and ``patterns`` limit a schema to measurements; both empty means all. ``metadata_index`` is
     the state of the metadata in which the coordinator found the shards.
@@ -55,7 +55,7 @@ class ReadRequest(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
 
 
 _UNKNOWN_KIND = "unknown kind of read request"
-"""What the first release says of ``rows``."""
+"""The error that 0.1.0 returns for ``rows``, and 0.1.0 and 0.2.0 for ``aggregates``."""
 _REFRESH_TIMEOUT_S = 2.0
 """How long to wait for newer metadata after a node answered that it does not own a shard any more."""
 _MOST_CORRECTIONS = 5
@@ -279,6 +279,8 @@ class ScatterGather:
         except RequestError as error:
             if not error.message.startswith(_UNKNOWN_KIND):
                 raise
+            if request.kind == "aggregates":
+                return b""  # as for too many groups: the coordinator reads the rows instead
             raise ShardUnavailable(
                 f"{peer.tcp_addr} runs DSDB 0.1.0, which cannot serve SQL or deletes by value; upgrade it first"
             ) from error

@@ -72,6 +72,19 @@ def aggregate_rows(
     return fold_states(plan.calls, states_of_rows, plan.grid_ns), tables
 
 
+def aggregate_every_row(plan: SelectPlan, rows: ScannedRows) -> AggregateStates:
+    """Return the states of a plan whose calls all have states, including groups in which no call has a value."""
+    segments = _segments(plan, rows)
+    columns = {"n": Column(FieldType.INTEGER, run_lengths(segments.starts, len(rows)))}
+    for position, call in enumerate(plan.calls):
+        column = rows.column(call.ref)
+        mask = None if column.valid is None or bool(column.valid.all()) else column.valid
+        states = segment_states(call, column, mask, segments.starts, rows.time_ns)
+        columns |= {f"{position}:{name}": state for name, state in states.items()}
+    found = AggregateStates(rows.groups, segments.group, segments.bucket, columns)
+    return found if len(rows.run_starts) == 1 else fold_states(plan.calls, found, plan.grid_ns)
+
+
 def _with_values(states: AggregateStates) -> AggregateStates:
     """Drop the rows in which no call has a value."""
     counts = [column.values for name, column in states.columns.items() if name.endswith(":n")]

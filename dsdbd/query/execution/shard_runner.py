@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
 from dsdbd.query.cancel import QueryCancelled
-from dsdbd.query.execution.aggregate_scan import aggregate_rows
+from dsdbd.query.execution.aggregate_scan import aggregate_every_row, aggregate_rows
 from dsdbd.query.execution.aggregate_state import AggregateStates
 from dsdbd.query.execution.partial_result import PartialCollector, PartialResult
 from dsdbd.query.execution.raw_points import raw_point_table
@@ -97,6 +97,30 @@ def _from_bucket_start(plan: SelectPlan) -> SelectPlan:
     if not plan.interval_ns or not plan.bounded_below:
         return plan
     return replace(plan, min_ns=plan.bucket_start(plan.min_ns))
+
+
+def run_aggregates(
+    plan: SelectPlan,
+    source: tuple[str, str],
+    readers: Sequence[ShardReader],
+    cancelled: Callable[[], bool],
+    most_rows: int = 0,
+) -> PartialResult:
+    """Aggregate as SQL does: every row that passes the filter belongs to a group, whichever fields it has.
+
+    The state ``n`` is the row count of each group, so the plan needs no calls. Raises like ``run_partial``.
+    """
+    collected = PartialCollector(plan, most_rows)
+    for measurement in _measurements(plan, source):
+        for reader in readers:
+            within = reader.between(plan.min_ns, plan.max_ns)
+            if within is None:
+                continue
+            for rows in ScannedRows.read(plan, measurement, within, plan.min_ns, plan.max_ns, every_row=True):
+                if cancelled():
+                    raise QueryCancelled("query interrupted")
+                collected.add(aggregate_every_row(plan, rows), [])
+    return collected.result()
 
 
 def run_groups(

@@ -92,7 +92,7 @@ class LocalExecutor:
         if request.kind == "schema":
             schema = query.shard_schema(readers, _measurement_filters(request))
             return query.encode_schema(schema, with_mixed_fields=request.argument == WITH_MIXED_FIELDS)
-        if request.kind in ("select", "groups", "rows"):
+        if request.kind in ("select", "groups", "rows", "aggregates"):
             plan = query.decode_plan(request.argument) if plan is None else plan
             source = (request.database, request.policy)
             limited = self._with_limits(plan, source, readers, cancelled)
@@ -101,7 +101,8 @@ class LocalExecutor:
             try:
                 if request.kind == "rows":
                     return query.read_batches(plan, source, limited, cancelled, request.most_rows)
-                return query.run_partial(plan, source, limited, cancelled, request.most_rows)
+                run = query.run_aggregates if request.kind == "aggregates" else query.run_partial
+                return run(plan, source, limited, cancelled, request.most_rows)
             except query.TooManyRows:
                 return b""
         if request.kind == "show":
