@@ -133,6 +133,12 @@ MAX_LOGINS_WAITING = 2_000
 half of the free places, so that an address that guesses passwords leaves places for other clients."""
 MAX_PASSWORDS_WAITING = 10
 """Waiting passwords for one name from one address: more are guesses, and answered 503."""
+MAX_LOGIN_FORM_BYTES = 4 << 20
+"""Largest form in which `/query` and `/sql` look for credentials: enough for a percent-encoded ASCII statement of
+``MAX_QUERY_CHARS``. A larger form needs credentials in a header or in the URL."""
+MAX_LOGIN_FORM_BYTES_HELD = 32 << 20
+"""Total size of the forms over 64 KiB that one node holds for clients that are not authenticated yet; further forms are
+rejected with 503."""
 MAX_LOGGED_PATH_CHARS = 800
 """Characters of the URL of a write or a query in the access log."""
 MAX_LOGGED_HEADER_CHARS = 150

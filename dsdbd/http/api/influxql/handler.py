@@ -23,9 +23,9 @@ from dsdbd.http.api.influxql.result_events import NOT_EXECUTED, ResultBegin, Res
 from dsdbd.http.api.influxql.row_limit import limit_rows
 from dsdbd.http.api.influxql.statement_runner import StatementRunner
 from dsdbd.http.auth.browser_requests import changes, refuse_other_site
+from dsdbd.http.auth.form_login import FormLogin
 from dsdbd.http.server.aiohttp_connection import AiohttpConnection
 from dsdbd.http.server.client_disconnect import cancel_when_gone
-from dsdbd.http.server.request_form import parameters_of
 from dsdbd.http.server.responses import header_text, no_content, request_id
 from dsdbd.http.server.streaming import STREAMING
 from dsdbd.influxql import parse
@@ -64,14 +64,15 @@ class QueryHandler:
         self._runner = StatementRunner(services, catch_up)
         self._catch_up = catch_up
         self._auth = auth
+        self._login = FormLogin(auth)
         self._msgpack_bytes = ByteBudget(MAX_MSGPACK_BYTES_HELD, "answers in MessagePack")
         self._async_tasks: set[asyncio.Task[None]] = set()
 
     async def __call__(self, request: web.Request) -> web.StreamResponse:
         """Answer a request; every statement is authorized before the first one is executed."""
-        form = await parameters_of(request.clone(client_max_size=self._node.config.http.max_body_size_bytes))
         await self._catch_up.catch_up()
-        user = await self._auth.user_of(request, form)
+        body = request.clone(client_max_size=self._node.config.http.max_body_size_bytes)
+        user, form = await self._login.authenticate(request, body)
         text = form.get("q", "").strip()
         if not text:
             raise RequestError('missing required parameter "q"')

@@ -13,6 +13,7 @@ from dsdbd.errors import DSDBError, Forbidden, RequestError
 from dsdbd.http.api.block_response import BlockResponse, next_block
 from dsdbd.http.api.influxql.query_tracking import log_statement
 from dsdbd.http.api.sql.request import CONTENT_TYPES, SqlRequest, read_request
+from dsdbd.http.auth.form_login import FormLogin
 from dsdbd.http.server.client_disconnect import cancel_when_gone
 from dsdbd.http.server.responses import error_response, header_text, request_id
 from dsdbd.limits import SMALL_ANSWER_CELLS
@@ -55,15 +56,17 @@ class SqlHandler:
         self._reader = services.reader
         self._engine = engine
         self._auth = auth
+        self._login = FormLogin(auth)
         self._catch_up = catch_up
 
     async def __call__(self, request: web.Request) -> web.StreamResponse:
         """Answer a request; the statement ends when the client goes away."""
-        asked = await read_request(request, self._node.config.http.max_body_size_bytes)
         await self._catch_up.catch_up()
-        user = await self._auth.user_of(request, asked.login)
-        if user is None and self._auth.enabled:
+        if self._auth.enabled and not self._auth.has_admin:
             raise Forbidden("create admin user first or disable authentication")
+        posted = request.clone(client_max_size=self._node.config.http.max_body_size_bytes)
+        user, form = await self._login.authenticate(request, posted)
+        asked = await read_request(posted, form)
         if self._node.config.data.query_log_enabled:
             log_statement(asked.text, asked.database, user, request.remote or "-", header_text(request_id(request)))
         session = SqlSession(

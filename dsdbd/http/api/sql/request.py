@@ -7,11 +7,12 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from dsdbd.decoding import json_decoder
-from dsdbd.errors import RequestError
+from dsdbd.errors import BodyTooLarge, RequestError
 from dsdbd.http.server.request_body import read_body
-from dsdbd.http.server.request_form import FORMS, parameters_of, text_of
+from dsdbd.http.server.request_form import FORMS, text_of
 from dsdbd.http.server.request_params import epoch_problem
 from dsdbd.http.server.responses import ARROW, CSV, JSON
+from dsdbd.limits import MAX_QUERY_CHARS, MAX_SQL_MESSAGE_BYTES
 from dsdbd.model.timestamps import PRECISION_NS
 
 if TYPE_CHECKING:
@@ -31,12 +32,13 @@ _ACCEPTED = {content_type: name for name, content_type in CONTENT_TYPES.items()}
     "application/csv": "csv",
     "application/jsonl": "jsonl",
 }
+_NULL = msgspec.Raw(b"null")
 
 
 class SqlRequest(msgspec.Struct, frozen=True):
     """``parameters``: the values of ``$1``, ``$2`` … or of ``$name``. ``unit_ns``: of times as numbers; 0 for text.
 
-    ``shards``: the only ones to read; none for all. ``login``: the parameters that may name the user.
+    ``shards``: the only ones to read; none for all.
     """
 
     text: str
@@ -46,7 +48,6 @@ class SqlRequest(msgspec.Struct, frozen=True):
     format: str
     unit_ns: int
     shards: frozenset[int]
-    login: Mapping[str, str]
 
 
 class _Body(msgspec.Struct, forbid_unknown_fields=True):
@@ -54,7 +55,8 @@ class _Body(msgspec.Struct, forbid_unknown_fields=True):
 
     q: str = ""
     db: str = ""
-    params: list[Any] | dict[str, Any] | None = None
+    params: msgspec.Raw = _NULL
+    """Decoded separately, after its size was checked."""
     tz: str = ""
     format: str = ""
     epoch: str = ""
@@ -65,23 +67,30 @@ _body_decoder = json_decoder(_Body)
 _params_decoder = json_decoder(list[Any] | dict[str, Any] | None)
 
 
-async def read_request(request: web.Request, limit_bytes: int) -> SqlRequest:
-    """Raises RequestError for what cannot be read."""
-    posted = request.clone(client_max_size=limit_bytes)
-    form = await parameters_of(posted)
-    text, parameters = form.get("q", ""), _parameters(form.get("params", ""))
+async def read_request(request: web.Request, form: Mapping[str, str]) -> SqlRequest:
+    """Return the statement and its options, given the parameters from the URL and the form.
+
+    Call this function only after the client is authenticated, because it decompresses and parses the request body.
+    Raises RequestError.
+    """
+    text, parameters = form.get("q", ""), _parameters(form.get("params", "").encode(errors="replace"))
     if request.method == "POST" and not text:
         is_form = request.content_type in FORMS
-        content = await (posted.read() if is_form else read_body(request, limit_bytes))
+        content = await (request.read() if is_form else read_body(request, request.client_max_size))
         if request.content_type == JSON:
             body = _json(content)
             given = msgspec.structs.asdict(body)
-            form = {**form, **{name: value for name, value in given.items() if value and name not in ("q", "params")}}
+            form = {**form, **{name: value for name, value in given.items() if name not in ("q", "params") and value}}
             text = body.q
-            parameters = parameters if body.params is None else body.params
+            parameters = parameters if body.params == _NULL else _parameters(body.params)
         elif not is_form or b"=" not in b"".join(content.split(None, 1)[:1]):
             # curl -d sends any text as a form.
             text = text_of(content)
+    if len(text) > MAX_QUERY_CHARS:
+        raise BodyTooLarge(
+            f"the statement has {len(text)} characters, but the limit is {MAX_QUERY_CHARS} (MAX_QUERY_CHARS); "
+            "shorten it, or send long values in params"
+        )
     if not text.strip():
         raise RequestError('missing required parameter "q": a statement in SQL')
     if problem := epoch_problem(form):
@@ -95,7 +104,6 @@ async def read_request(request: web.Request, limit_bytes: int) -> SqlRequest:
         _format(form.get("format", ""), request.headers.get("Accept", "")),
         PRECISION_NS[epoch] if epoch else 0,
         _shards(form.get("shards", "")),
-        form,
     )
 
 
@@ -106,9 +114,19 @@ def _json(content: bytes) -> _Body:
         raise RequestError(f'the request cannot be read: {error}; send {{"q": "SELECT 1", "db": "…"}}') from error
 
 
-def _parameters(text: str) -> list[Any] | dict[str, Any]:
+def _check_size(name: str, size_bytes: int) -> None:
+    """Reject a list that is too large to decode: its Python objects need many times as much memory as its text."""
+    if size_bytes > MAX_SQL_MESSAGE_BYTES:
+        raise BodyTooLarge(
+            f"{name} has {size_bytes} bytes, but the limit is {MAX_SQL_MESSAGE_BYTES} (MAX_SQL_MESSAGE_BYTES); "
+            "split the values over several statements"
+        )
+
+
+def _parameters(document: bytes | msgspec.Raw) -> list[Any] | dict[str, Any]:
+    _check_size("params", len(document))
     try:
-        return (_params_decoder.decode(text) if text else None) or []
+        return (_params_decoder.decode(bytes(document)) if document else None) or []
     except msgspec.MsgspecError as error:
         raise RequestError(
             f'params cannot be read: {error}; send a list for $1, $2 …, or an object such as {{"host": "a"}} for $host'
@@ -117,6 +135,7 @@ def _parameters(text: str) -> list[Any] | dict[str, Any]:
 
 def _shards(text: str) -> frozenset[int]:
     """The numbers of shards in a list such as ``4,7``."""
+    _check_size("shards", len(text))
     try:
         return frozenset(int(number) for number in text.split(",")) if text else frozenset()
     except ValueError:

@@ -1,0 +1,76 @@
+"""Authenticates requests to ``/query`` and ``/sql``, whose credentials may be in a form in the request body."""
+
+from __future__ import annotations
+
+import warnings
+from typing import TYPE_CHECKING
+
+from aiohttp import web
+
+from dsdbd.cluster.load.byte_budget import ByteBudget
+from dsdbd.errors import RequestError, Unauthenticated
+from dsdbd.http.server.request_form import FORMS, parameters_of
+from dsdbd.limits import MAX_LOGIN_FORM_BYTES, MAX_LOGIN_FORM_BYTES_HELD
+
+if TYPE_CHECKING:
+    from dsdbd.cluster.load.byte_budget import Hold
+    from dsdbd.http.auth.authorizer import Authorizer
+
+_SMALL_FORM_BYTES = 64 << 10
+"""Forms up to this size do not count against the budget, so clients that exhaust it cannot block ordinary logins."""
+
+
+class FormLogin:
+    """Limits the memory and the work that a client can cause before it is authenticated."""
+
+    def __init__(self, auth: Authorizer) -> None:
+        self._auth = auth
+        self._budget = ByteBudget(MAX_LOGIN_FORM_BYTES_HELD, "forms from clients that are not authenticated yet")
+
+    async def authenticate(self, request: web.Request, body: web.Request) -> tuple[str | None, dict[str, str]]:
+        """Return the user and the parameters from the URL and the form. Other request bodies are not read.
+
+        Args:
+            request: The request, in which the user name is recorded for the access log.
+            body: The clone of the request that has the configured body size limit.
+
+        Raises Unauthenticated, Overloaded and RequestError.
+
+        """
+        if request.method != "POST" or request.content_type not in FORMS:
+            return await self._auth.user_of(request, {}), await parameters_of(body)
+        if request.content_length is None or request.content_length > _SMALL_FORM_BYTES:
+            try:
+                await self._auth.user_of(request, {})
+            except Unauthenticated as error:
+                with self._budget.held() as hold:
+                    await _buffer_form(request, hold, error)
+                    return await self._from_form(request, body)
+        return await self._from_form(request, body)
+
+    async def _from_form(self, request: web.Request, body: web.Request) -> tuple[str | None, dict[str, str]]:
+        form = await parameters_of(body)
+        return await self._auth.user_of(request, form), form
+
+
+async def _buffer_form(request: web.Request, hold: Hold, failure: Unauthenticated) -> None:
+    """Wait until the whole form has arrived, and leave it in the request's stream for aiohttp to parse."""
+    too_large = Unauthenticated(
+        f"{failure.message}: credentials are only read from forms of up to {MAX_LOGIN_FORM_BYTES} bytes "
+        "(MAX_LOGIN_FORM_BYTES); send them in the Authorization header"
+    )
+    if (request.content_length or 0) > MAX_LOGIN_FORM_BYTES:
+        raise too_large
+    form = bytearray()
+    try:
+        async for chunk in request.content.iter_any():
+            form += chunk
+            if len(form) > MAX_LOGIN_FORM_BYTES:
+                raise too_large
+            if len(form) > _SMALL_FORM_BYTES:
+                hold.grow(len(form) - hold.size_bytes)
+    except web.RequestPayloadError as error:
+        raise RequestError(f"the request body cannot be read: {error}") from error
+    # aiohttp has no other way to peek at a body; its own multipart parser makes the same call.
+    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+        request.content.unread_data(bytes(form))
