@@ -148,7 +148,7 @@ class ClusterStatus:
             return known[address]
         try:
             async with asyncio.timeout(_ASK_TIMEOUT_S):
-                path = "/cluster/state?activity=1" if with_activity else "/cluster/state"
+                path = "/cluster/state?activity=1&databases=1" if with_activity else "/cluster/state"
                 raw = await self._node.peers.call(address, "GET", path, timeout_s=_ASK_TIMEOUT_S)
             return decode_json(raw, StatusAnswer)
         except TimeoutError:

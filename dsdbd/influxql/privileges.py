@@ -8,11 +8,14 @@ retention policies or databases needs an administrator.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from dsdbd.influxql import ast, ast_show
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
 
 
 class RequiredPrivilege(msgspec.Struct, frozen=True):
@@ -64,6 +67,22 @@ def required_privileges(statement: ast.Statement) -> tuple[RequiredPrivilege, ..
             return _unique((own, *_sources(statement.sources, statement.database)))
         case _:
             return (ADMIN,)
+
+
+def referenced_databases(statements: Iterable[ast.Statement], database: str) -> tuple[str, ...] | None:
+    """Return every database that the statements refer to, including ``database``, the database of the request.
+
+    Return None if a statement requires an administrator.
+    """
+    names = {database} if database else set()
+    for statement in statements:
+        for required in required_privileges(statement):
+            if required.admin:
+                return None
+            names.add(required.database or database)
+        if isinstance(statement, ast_show.ShowMeasurements) and statement.source and statement.source.database:
+            names.add(statement.source.database)
+    return tuple(sorted(names))
 
 
 def _select(select: ast.Select, database: str | None = None) -> tuple[RequiredPrivilege, ...]:

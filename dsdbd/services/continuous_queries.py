@@ -17,6 +17,7 @@ from dsdbd.cluster.statistics import Figures
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.statements.select_into import SelectInto
 from dsdbd.errors import DSDBError, RequestError
+from dsdbd.influxql.privileges import referenced_databases
 from dsdbd.meta.commands import ContinuousQueryRun, RecordContinuousQueryRuns
 from dsdbd.meta.show_tables import time_text
 from dsdbd.services.continuous_query_schedule import (
@@ -201,7 +202,13 @@ class ContinuousQueries(LeaderJob):
         node, queries, cancelled = self._node, self._running, Cancellation()
         now_ns = node.clock.now_ns()
         select = select_for_run(due.statement.source, due.run, now_ns)
-        running = queries.begin(lambda: due.text, due.database, node.clock.monotonic_s(), cancelled.cancel)
+        running = queries.begin(
+            lambda: due.text,
+            due.database,
+            node.clock.monotonic_s(),
+            cancelled.cancel,
+            databases=lambda: referenced_databases([due.statement], due.database),
+        )
         timeout_s = node.config.cluster.query_timeout_s
         timer = asyncio.get_running_loop().call_later(timeout_s, queries.time_out, running) if timeout_s else None
         try:

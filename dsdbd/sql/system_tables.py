@@ -11,14 +11,15 @@ import msgspec
 import pyarrow as pa
 
 from dsdbd.config import shown_settings
-from dsdbd.coordinator.statements.users import may_see_statement
+from dsdbd.coordinator.statements.visibility import may_see_query
 from dsdbd.errors import Forbidden
 from dsdbd.meta.state import lookups
 from dsdbd.replication.transfer.operations import ShardOperations
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Callable, Iterable, Iterator, Mapping
 
+    from dsdbd.cluster.membership.messages import QueryActivity
     from dsdbd.coordinator.services import Services
     from dsdbd.meta.state import MetaState
     from dsdbd.replication.transfer.operations import StoredShards
@@ -144,8 +145,8 @@ class SystemTables:
             case "nodes":
                 return node_rows(await self._status.whole(with_activity=True), now_ns)
             case "queries":
-                rows = query_rows(await self._status.whole(with_activity=True), now_ns)
-                return (row for row in rows if _may_see(state, session, row))
+                status = await self._status.whole(with_activity=True)
+                return query_rows(status, now_ns, lambda query: _may_see(state, session, query))
             case "shards":
                 return (row for row in shard_rows(state) if session.may_read(row["database"]))
             case "replicas":
@@ -161,11 +162,9 @@ def may_read(name: str, session: SqlSession) -> bool:
     return session.is_admin or name in ("queries", "shards")
 
 
-def _may_see(state: MetaState, session: SqlSession, row: Row) -> bool:
-    """Whether a row of ``system.queries`` is the user's own, or tells nothing that he may not read."""
-    if session.is_admin or row["query"] is None or row["user_name"] == session.user:
-        return True
-    return may_see_statement(state, session.user, row["query"], row["database"])
+def _may_see(state: MetaState, session: SqlSession, query: QueryActivity) -> bool:
+    # A session has no user if it was opened before authentication was enabled.
+    return session.is_admin or (session.user is not None and may_see_query(state, session.user, query))
 
 
 def node_rows(status: Row, now_ns: int) -> Iterator[Row]:
@@ -183,13 +182,13 @@ def node_rows(status: Row, now_ns: int) -> Iterator[Row]:
         }
 
 
-def query_rows(status: Row, now_ns: int) -> Iterator[Row]:
+def query_rows(status: Row, now_ns: int, is_visible: Callable[[QueryActivity], bool]) -> Iterator[Row]:
     """The rows of ``system.queries``, from the same document. A node that does not answer has one that says so."""
     for node in status["nodes"]:
         if node["activity"] is None:
             yield {"tcp_addr": node["tcp_addr"], "query": None, "status": f"unknown: {node['message']}"}
             continue
-        for query in node["activity"].oldest_queries:
+        for query in filter(is_visible, node["activity"].oldest_queries):
             yield {
                 "qid": query.qid,
                 "tcp_addr": node["tcp_addr"],

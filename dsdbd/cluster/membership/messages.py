@@ -131,6 +131,9 @@ class QueryActivity(msgspec.Struct, frozen=True):
     """The client's; empty for a query that the node runs by itself."""
     duration_s: float
     killed: bool
+    databases: tuple[str, ...] | None = None
+    """The databases that another user must be able to read to see the query. None restricts the query to its own user
+    and administrators: it is SQL, requires an administrator, or runs on a node of version 0.2.0."""
 
 
 class SlowQuery(msgspec.Struct, frozen=True):

@@ -8,12 +8,11 @@ import time
 from collections import deque
 from typing import TYPE_CHECKING, NamedTuple
 
-from dsdbd.cluster.membership.messages import NodeActivity, QueryActivity, WriteRate
+from dsdbd.cluster.membership.messages import NodeActivity, WriteRate
 from dsdbd.coordinator.figures.node_figures import memory_figures
 from dsdbd.coordinator.writes.recent_points import SLICE_S, SLICES
 from dsdbd.system.clock import until_beat_s
 from dsdbd.system.memory import memory_bytes
-from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -89,23 +88,8 @@ class Activity:
             disk_free_bytes=free,
             disk_total_bytes=total,
             running=self._queries.stats()["queriesActive"],
-            oldest_queries=tuple(self._oldest_queries()),
+            oldest_queries=tuple(self._queries.listed(self._node.clock.monotonic_s(), _MAX_QUERIES)),
             measurements=tuple(WriteRate(*name, rate) for name, rate in recent.measurements.rates(_SHOWN).items()),
             senders=tuple(WriteRate("", name, rate) for name, rate in recent.senders.rates(_SHOWN).items()),
             slow_queries=self._queries.slow.slowest(self._node.clock.monotonic_s()),
         )
-
-    def _oldest_queries(self) -> list[QueryActivity]:
-        now_s = self._node.clock.monotonic_s()
-        return [
-            QueryActivity(
-                qid=query.qid,
-                text=redact(query.text()),
-                database=query.database,
-                user=query.user,
-                address=query.address,
-                duration_s=max(now_s - query.started_s, 0.0),
-                killed=bool(query.ended_by),
-            )
-            for query in self._queries.oldest(_MAX_QUERIES)
-        ]

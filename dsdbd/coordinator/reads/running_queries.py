@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from dsdbd.cluster.membership.messages import QueryActivity
 from dsdbd.coordinator.reads.slow_queries import SlowQueries
 from dsdbd.errors import RequestError
 from dsdbd.meta.show_tables import duration_text
 from dsdbd.query import QueryCancelled
+from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -38,6 +40,8 @@ class RunningQuery(msgspec.Struct, eq=False):
     """The user who sent it; empty where no login is required."""
     address: str = ""
     """The client's address; empty for a query of this node."""
+    databases: Callable[[], tuple[str, ...] | None] | None = None
+    """Returns ``QueryActivity.databases``. If it is not set, only the query's user and administrators see the query."""
     ended_by: str = ""
     """The reason why it was told to stop; empty while it was not."""
 
@@ -62,6 +66,7 @@ class RunningQueries:
         most: int = 0,
         user: str = "",
         address: str = "",
+        databases: Callable[[], tuple[str, ...] | None] | None = None,
     ) -> RunningQuery:
         """Add a query. ``most`` is how many there may be, this one included; 0 for any number.
 
@@ -71,7 +76,7 @@ class RunningQueries:
             self._refused += 1
             raise QueryCancelled(f"max-concurrent-queries limit exceeded({len(self._queries)}, {most})")
         self._last += 1
-        query = RunningQuery(self._last, text, database, now_s, stop, user, address)
+        query = RunningQuery(self._last, text, database, now_s, stop, user, address, databases)
         self._queries[query.qid] = query
         return query
 
@@ -116,21 +121,20 @@ class RunningQueries:
         query.ended_by = reason
         query.stop(reason)
 
-    def oldest(self, most: int) -> list[RunningQuery]:
-        """The queries that run for the longest time, the oldest first."""
-        return list(itertools.islice(self._queries.values(), most))
-
-    def rows(self, now_s: float) -> list[Row]:
-        """The rows of SHOW QUERIES, oldest first."""
+    def listed(self, now_s: float, most: int | None = None) -> list[QueryActivity]:
+        """Return the running queries, oldest first, without passwords. ``most`` limits their number."""
         return [
-            (
-                query.qid,
-                query.text(),
-                query.database,
-                _age_text(now_s - query.started_s),
-                _KILLED if query.ended_by else _RUNNING,
+            QueryActivity(
+                qid=query.qid,
+                text=redact(query.text()),
+                database=query.database,
+                user=query.user,
+                address=query.address,
+                duration_s=max(now_s - query.started_s, 0.0),
+                killed=bool(query.ended_by),
+                databases=None if query.databases is None else query.databases(),
             )
-            for query in self._queries.values()
+            for query in itertools.islice(self._queries.values(), most)
         ]
 
     def stats(self) -> dict[str, int]:
@@ -144,6 +148,11 @@ class RunningQueries:
             "queriesTimedOut": self._timed_out,
             "queryDurationNs": round(self._duration_s * 1e9),
         }
+
+
+def row_of(query: QueryActivity) -> Row:
+    """Return the SHOW QUERIES row of a query."""
+    return query.qid, query.text, query.database, _age_text(query.duration_s), _KILLED if query.killed else _RUNNING
 
 
 def _age_text(age_s: float) -> str:

@@ -2,7 +2,8 @@
 
 ``executor.execute`` takes every statement. ``ddl`` turns CREATE, ALTER and DROP into metadata commands, with the help
 of ``users`` and ``continuous_queries``; ``undrop`` brings back what was dropped; ``select_into`` writes the rows of a
-SELECT; the ``show_*`` modules answer the SHOW statements that need more than the metadata.
+SELECT; the ``show_*`` modules answer the SHOW statements that need more than the metadata; ``visibility`` decides
+which statements of other users they list.
 """
 
 from dsdbd.coordinator.statements.context import StatementContext

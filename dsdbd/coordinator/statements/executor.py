@@ -16,7 +16,7 @@ from dsdbd.coordinator.statements.show_repairs import show_repairs
 from dsdbd.coordinator.statements.show_schema import show_schema
 from dsdbd.coordinator.statements.show_stats import show_diagnostics, show_stats
 from dsdbd.coordinator.statements.undrop import UNDROPS, show_dropped, undrop
-from dsdbd.coordinator.statements.users import may_see_statement
+from dsdbd.coordinator.statements.visibility import may_see_continuous_query
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast, ast_show
 from dsdbd.meta import show_tables
@@ -145,7 +145,7 @@ def _continuous_queries(state: MetaState, user: str | None) -> Iterator[SeriesRo
     """
     for table in show_tables.show_continuous_queries(state):
         if user is None or lookups.has_privilege(state, user, table.name, Privilege.READ):
-            visible = [row for row in table.rows if may_see_statement(state, user, str(row[1]), table.name)]
+            visible = [row for row in table.rows if may_see_continuous_query(state, user, str(row[1]), table.name)]
             yield rows_of(table._replace(rows=visible))
 
 

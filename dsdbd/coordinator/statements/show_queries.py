@@ -6,14 +6,17 @@ import asyncio
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
+import msgspec
 import structlog
 
+from dsdbd.cluster.membership.messages import QueryActivity, StatusAnswer
 from dsdbd.cluster.rpc.message_codec import decode_answer, encode
-from dsdbd.coordinator.reads.running_queries import COLUMNS, Row
+from dsdbd.coordinator.reads.running_queries import COLUMNS, Row, row_of
 from dsdbd.coordinator.statements.context import table_rows
-from dsdbd.coordinator.statements.users import is_administrator, may_see_statement
+from dsdbd.coordinator.statements.users import is_administrator
+from dsdbd.coordinator.statements.visibility import for_older_node, may_see_query
+from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, Forbidden, RequestError, Unavailable
-from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -25,14 +28,13 @@ log = structlog.get_logger("query")
 _ASK_TIMEOUT_S = 2.0
 
 
-def own_queries(node: LocalNode, queries: RunningQueries) -> bytes:
-    """The running queries of this node, encoded for another node."""
-    return encode(_own_rows(node, queries))
+def own_queries(node: LocalNode, queries: RunningQueries, *, checks_databases: bool) -> bytes:
+    """Return the running queries of this node, encoded for another node.
 
-
-def _own_rows(node: LocalNode, queries: RunningQueries) -> list[Row]:
-    rows = queries.rows(node.clock.monotonic_s())
-    return [(qid, redact(text), database, age, status) for qid, text, database, age, status in rows]
+    ``checks_databases`` is False if that node runs version 0.2.0 or earlier, which expects SHOW QUERIES rows.
+    """
+    listed = queries.listed(node.clock.monotonic_s())
+    return encode(listed if checks_databases else [row_of(for_older_node(query)) for query in listed])
 
 
 async def show_queries(node: LocalNode, queries: RunningQueries, user: str | None) -> SeriesRows:
@@ -42,19 +44,14 @@ async def show_queries(node: LocalNode, queries: RunningQueries, user: str | Non
     an administrator looks for.
     """
     state = node.metadata.state
-
-    def visible(rows: list[Row]) -> list[Row]:
-        # Id 0 stands for a node that did not answer.
-        return [row for row in rows if not row[0] or may_see_statement(state, user, row[1], row[2])]
-
-    own = visible(_own_rows(node, queries))
+    own = [row_of(query) for query in queries.listed(node.clock.monotonic_s()) if may_see_query(state, user, query)]
     others = [address for address in _hosts(state) if address != node.addresses.tcp]
     if not others:
         return table_rows("", COLUMNS, own)
-    answers = await asyncio.gather(*(_ask(node, address) for address in others))
+    answers = await asyncio.gather(*(_ask(node, address, user) for address in others))
     rows: list[tuple[object, ...]] = [(*row, node.addresses.tcp) for row in own]
     for address, answer in zip(others, answers, strict=True):
-        rows += [(*row, address) for row in visible(answer)]
+        rows += [(*row, address) for row in answer]
     return table_rows("", (*COLUMNS, "host"), rows)
 
 
@@ -101,13 +98,30 @@ def _hosts(state: MetaState) -> dict[str, set[str]]:
     return hosts
 
 
-async def _ask(node: LocalNode, address: str) -> list[Row]:
+async def _visible_rows(node: LocalNode, address: str, user: str | None) -> list[Row]:
+    """Return the rows of another node that the user may see. Raises DSDBError and MsgspecError."""
+    answer = await node.peers.call(address, "GET", "/internal/queries?databases=1", timeout_s=_ASK_TIMEOUT_S)
+    listed = decode_answer(answer, list[QueryActivity | Row], address)
+    state = node.metadata.state
+    queries = [query for query in listed if isinstance(query, QueryActivity)]
+    if old_rows := [row for row in listed if isinstance(row, tuple)]:
+        if user is None or is_administrator(state, user):
+            return old_rows
+        # The rows of version 0.2.0 have neither the language nor the user of a query, but its status has the user.
+        answer = await node.peers.call(address, "GET", "/cluster/state?activity=1", timeout_s=_ASK_TIMEOUT_S)
+        activity = decode_json(answer, StatusAnswer).activity
+        queries = list(activity.oldest_queries if activity else ())
+    return [row_of(query) for query in queries if may_see_query(state, user, query)]
+
+
+async def _ask(node: LocalNode, address: str, user: str | None) -> list[Row]:
     try:
-        answer = await node.peers.call(address, "GET", "/internal/queries", timeout_s=_ASK_TIMEOUT_S)
-        return decode_answer(answer, list[Row], address)
+        return await _visible_rows(node, address, user)
     except Unavailable as error:
         reason = error.message
     except DSDBError as error:
         reason = f"{address} refused: {error.message}"
+    except msgspec.MsgspecError as error:
+        reason = f"the response of {address} cannot be decoded: {error}"
     log.warning("SHOW QUERIES is incomplete: a node did not answer", address=address, reason=reason)
     return [(0, "", "", "0s", f"unknown: {reason}")]

@@ -1,22 +1,19 @@
-"""Users and privileges: their statements as metadata commands, and which statements of others a user may see."""
+"""Converts statements about users and privileges into metadata commands."""
 
 from __future__ import annotations
 
 import asyncio
-import functools
 from typing import TYPE_CHECKING
 
 from dsdbd.coordinator.statements.passwords import hash_password, verify_password
 from dsdbd.errors import RequestError
-from dsdbd.influxql import ast, parse
-from dsdbd.influxql.privileges import required_privileges
+from dsdbd.influxql import ast
 from dsdbd.meta import commands
 from dsdbd.meta.state import Privilege, lookups
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.statements.context import StatementContext
-    from dsdbd.influxql.privileges import RequiredPrivilege
     from dsdbd.meta.state import MetaState
 
 _PRIVILEGES = {
@@ -76,29 +73,3 @@ def is_administrator(state: MetaState, name: str) -> bool:
     """Whether there is a user of that name who may do everything."""
     user = state.users.get(name)
     return user is not None and user.admin
-
-
-def may_see_statement(state: MetaState, user: str | None, text: str, database: str) -> bool:
-    """Whether a user may see a statement that runs or is stored in ``database``: he may read every database it names.
-
-    Administrators see all, even incomplete statements; ``user`` is None where no login is required.
-    """
-    if user is None or is_administrator(state, user):
-        return True
-    demands = _required_privileges(text)
-    return demands is not None and all(
-        not privilege.admin and lookups.has_privilege(state, user, privilege.database or database, Privilege.READ)
-        for privilege in demands
-    )
-
-
-@functools.lru_cache(maxsize=1024)
-def _required_privileges(text: str) -> tuple[RequiredPrivilege, ...] | None:
-    """The privileges that some statements require; None for a text that cannot be parsed.
-
-    Such as the begin of a long one.
-    """
-    try:
-        return tuple(options for statement in parse(text) for options in required_privileges(statement))
-    except RequestError:
-        return None

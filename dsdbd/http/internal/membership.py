@@ -5,10 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from aiohttp import web
+from msgspec.structs import replace
 
 from dsdbd.cluster.membership.messages import ProbeAnswer, VoteOffer, encode
 from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.rpc import signing
+from dsdbd.coordinator.statements.visibility import for_older_node
 from dsdbd.decoding import decode_json
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import JSON, json_response
@@ -37,6 +39,9 @@ class MembershipHandlers:
     async def state(self, request: web.Request, _: bytes) -> web.StreamResponse:
         """Return this node's part of the cluster status."""
         answer = self._services.status.own(with_activity="activity" in request.query)
+        if answer.activity is not None and "databases" not in request.query:
+            queries = tuple(map(for_older_node, answer.activity.oldest_queries))
+            answer = replace(answer, activity=replace(answer.activity, oldest_queries=queries))
         return web.Response(body=encode(answer), content_type=JSON)
 
     async def probe(self, request: web.Request, _: bytes) -> web.StreamResponse:

@@ -72,9 +72,9 @@ class PointHandlers:
         """Nodes of the first release ask here first; an empty answer sends them to ``/internal/read``."""
         return web.Response()
 
-    async def queries(self, _request: web.Request, _: bytes) -> web.StreamResponse:
+    async def queries(self, request: web.Request, _: bytes) -> web.StreamResponse:
         """The running queries of this node."""
-        return web.Response(body=own_queries(self._node, self._queries))
+        return web.Response(body=own_queries(self._node, self._queries, checks_databases="databases" in request.query))
 
     async def kill_query(self, request: web.Request, _: bytes) -> web.StreamResponse:
         """End a query of this node."""

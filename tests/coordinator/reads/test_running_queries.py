@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from dsdbd.coordinator.reads.running_queries import RunningQueries, RunningQuery
+from dsdbd.coordinator.reads.running_queries import RunningQueries, RunningQuery, row_of
 from dsdbd.coordinator.statements.show_queries import find_host
 from dsdbd.errors import RequestError
 from dsdbd.meta.state import DataNode, MetaNode, MetaState
@@ -76,7 +76,7 @@ class Listing(RuleBasedStateMachine):
 
     @invariant()
     def list_and_counters_agree(self) -> None:
-        shown = {row[0]: row[4] for row in self.queries.rows(0.0)}
+        shown = {row[0]: row[4] for row in map(row_of, self.queries.listed(0.0))}
         assert shown == {qid: "killed" if self.reasons[qid] else "running" for qid in self.running}
         stats = self.queries.stats()
         assert stats["queriesActive"] == len(self.running)
@@ -117,7 +117,7 @@ def test_a_user_ends_his_own_queries() -> None:
 def test_an_age_is_cut_to_its_greatest_unit(age_s: float, text: str) -> None:
     queries = RunningQueries()
     queries.begin(lambda: "q", "d", 100.0, lambda _: None)
-    assert queries.rows(100.0 + age_s)[0][3] == text
+    assert row_of(queries.listed(100.0 + age_s)[0])[3] == text
 
 
 NODES = MetaState(

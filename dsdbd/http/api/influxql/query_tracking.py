@@ -13,6 +13,7 @@ from dsdbd.http.server.responses import USER_NAME
 from dsdbd.http.server.streaming import STREAMING
 from dsdbd.influxql import ast, ast_show, parse
 from dsdbd.influxql.format.expressions import to_text
+from dsdbd.influxql.privileges import referenced_databases
 from dsdbd.limits import MAX_LOGGED_HEADER_CHARS, MAX_SHOWN_QUERY_CHARS
 from dsdbd.text.redaction import RedactedText, redact
 
@@ -82,6 +83,7 @@ def tracked(
         most=0 if unlimited else node.config.cluster.max_concurrent_queries,
         user=request.get(USER_NAME, ""),
         address=request.remote or "",
+        databases=lambda: referenced_databases(parse(text) if statements is None else statements, database),
     )
     try:
         with watched(node, queries, running, cancelled):
