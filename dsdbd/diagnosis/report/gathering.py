@@ -65,7 +65,7 @@ _ABOUT = {
     "log-file.jsonl": "the log on this machine, also from before the last start",
 }
 _LEFT_OUT = """\
-Left out everywhere: passwords, tokens, keys, points, texts in statements, and the log of requests.
+Left out everywhere: passwords, tokens, keys, points, literals in statements, and the log of requests.
 Names and addresses are in it"""
 
 

@@ -11,16 +11,16 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
+from dsdbd.diagnosis.report.literals import without_literals
+from dsdbd.diagnosis.report.log_privacy import clean_log
 from dsdbd.text.redaction import REDACTED, redact
 
+_QUERIES = "queries.json"
 _SHORTEST_SECRET = 4
 """Removing a shorter one everywhere would make the report unreadable, and tell it."""
 _POINT = re.compile(r"(unable to parse )'.*'", re.DOTALL)
 _POINT_KEY = "example"
 """Key of a log line with a line or packet that could not be read."""
-_STATEMENT = re.compile(r"\s*(?:select|delete|drop|show|explain|create|alter)\s", re.IGNORECASE)
-_LITERAL = re.compile(r"'((?:\\.|[^'\\])*)(?:'|$)", re.DOTALL)
-_TIME = re.compile(r"\d{4}-\d\d-\d\d[\d:.TZ +-]*")
 _ADDRESS = re.compile(
     r"(?<![\w.:-])\d{1,3}(?:\.\d{1,3}){3}(?!\w|\.\d)|(?<![\w.:])(?=[0-9a-f:]*::|(?:[0-9a-f]+:){7})[0-9a-f:]{3,}",
     re.IGNORECASE,
@@ -64,30 +64,44 @@ class Pseudonyms:
 
 
 def without_secrets(secrets: Iterable[str]) -> Callable[[str], str]:
-    """What removes passwords, these secrets, points and the texts in statements from one text."""
+    """Return a function that removes passwords, the given secrets and points from a string."""
     known = sorted({secret for secret in secrets if len(secret) >= _SHORTEST_SECRET}, key=len, reverse=True)
 
     def clean(text: str) -> str:
         text = _POINT.sub(r"\1'…'", redact(text))
         for secret in known:
             text = text.replace(secret, REDACTED)
-        return _LITERAL.sub(_hidden, text) if _STATEMENT.match(text) else text
+        return text
 
     return clean
 
 
-def _hidden(literal: re.Match[str]) -> str:
-    return literal[0] if _TIME.fullmatch(literal[1]) else "'…'"
+def _without_statement_literals(name: str, text: str) -> str:
+    """Return a file of a report without the literals of the statements in it."""
+    if name.endswith(".jsonl"):
+        return clean_log(text)
+    if name != _QUERIES:
+        return text
+    try:
+        document = json.loads(text)
+        for series in (series for result in document["results"] for series in result.get("series", ())):
+            column = series["columns"].index("query")
+            for row in series.get("values", ()):
+                row[column] = without_literals(row[column])
+    except (ValueError, LookupError, TypeError):
+        return "The response to SHOW QUERIES cannot be parsed. It is omitted because it may contain statements.\n"
+    return json.dumps(document)
 
 
 def clean_file(name: str, text: str, clean: Callable[[str], str]) -> str:
     """A file of a report with every text in it cleaned: those of a JSON document one by one, else line by line."""
+    text = _without_statement_literals(name, text)
     if name.endswith(".json"):
         try:
             return json.dumps(_clean_document(json.loads(text), clean), indent=2, ensure_ascii=False) + "\n"
         except ValueError:
             pass  # a page of a proxy
-    return "".join(f"{_clean_line(line, clean)}\n" for line in text.splitlines())
+    return "".join(f"{_clean_line(line, clean)}\n" for line in text.removesuffix("\n").split("\n") if text)
 
 
 def _clean_line(line: str, clean: Callable[[str], str]) -> str:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import subprocess
+import sys
 
 import pytest
 
@@ -17,16 +19,11 @@ from dsdbd.text.redaction import REDACTED
         ("http://u:hunter2@h:8086/write", f"http://u:{REDACTED}@h:8086/write"),
         ("signed with quite-secret, they say", f"signed with {REDACTED}, they say"),
         ("unable to parse 'air,city=Rome t=4.5': bad timestamp", "unable to parse '…': bad timestamp"),
-        (
-            "SELECT t FROM air WHERE city = 'it\\'s Rome' AND time > '2026-01-01'",
-            "SELECT t FROM air WHERE city = '…' AND time > '2026-01-01'",
-        ),
-        ("select t from air where city = 'Ro", "select t from air where city = '…'"),
         ("the name 'db1' does not resolve", "the name 'db1' does not resolve"),
         ("on", "on"),
     ],
 )
-def test_secrets_points_and_texts_of_statements_go(text: str, left: str) -> None:
+def test_secrets_and_points_are_removed(text: str, left: str) -> None:
     assert without_secrets(["quite-secret", "on", ""])(text) == left
 
 
@@ -40,6 +37,41 @@ def test_each_text_of_a_document_is_cleaned_by_itself() -> None:
     assert json.loads(first) == cleaned
     assert others == [f"Authorization: {REDACTED}", "next", "{no json"]
     assert clean_file("x.json", "<html>?p=secret</html>", clean) == f"<html>?p={REDACTED}\n"
+
+
+def test_running_statements_lose_their_literals() -> None:
+    rows = [[7, "-- Rome\nWITH t AS (SELECT 'Rome') FROM t", "d"]]
+    document = json.dumps({"results": [{"series": [{"columns": ["qid", "query", "database"], "values": rows}]}]})
+    (result,) = json.loads(clean_file("queries.json", document, str))["results"]
+    assert result["series"][0]["values"] == [[7, "/* … */\nWITH t AS (SELECT '…') FROM t", "d"]]
+    assert "Rome" not in clean_file("queries.json", document[:-5], str)
+
+
+@pytest.mark.parametrize("form", ["json", "human"])
+def test_logs_lose_literals_and_the_messages_that_may_quote_them(form: str) -> None:
+    program = """if True:
+        import sys, structlog
+        from dsdbd.system.logs import set_up_logging
+        set_up_logging({"DSDB_LOG_FORMAT": sys.argv[1]})
+        value, log = sys.argv[2], structlog.get_logger
+        log("query").warning("slow query", text=f"FROM\\n/{value}/ WHERE a =\\n$${value}\\u2028$$", qid=1)
+        log("query").warning("query failed while its answer was being sent", error=f"no such city: {value}")
+        log("continuous-queries").warning("stored continuous query is invalid", query=f"'{value}'", reason=value)
+        try:
+            try:
+                raise KeyError(value)
+            except KeyError as error:
+                raise ValueError(f"Parser Error\\n\\n  LINE 1: {value}") from error
+        except ValueError:
+            log("http").exception("internal error in a request", path=f"/sql?q=SELECT+%27{value}%27")
+        log("storage").error("flush failed", reason="the disk is full")
+    """
+    log = subprocess.run([sys.executable, "-c", program, form, "Rome"], capture_output=True, text=True).stderr
+    assert log.count("Rome") == 8
+    cleaned = clean_file("log-file.jsonl", log + log[: log.index("Rome") + 4], without_secrets([]))
+    assert "Rome" not in cleaned
+    for kept in ("slow query", "KeyError", "ValueError", "in <module>", "the disk is full"):
+        assert kept in cleaned
 
 
 def test_names_and_addresses_get_the_same_pseudonym_everywhere() -> None:
