@@ -247,6 +247,8 @@ MAX_SQL_MESSAGE_BYTES = 4 << 20
 """One message of such a client: a statement of ``MAX_QUERY_CHARS``, or its parameters."""
 MAX_SQL_ROWS_HELD = 256 << 20
 """Rows of SQL statements that one node holds because their clients ask for something else before they take them."""
+MAX_SQL_SETTINGS_CHARS = 64 << 10
+"""The settings of one PostgreSQL session. They accompany every statement, and custom settings can have any value."""
 MAX_SQL_SESSION_BYTES = 8 << 20
 """Prepared statements of one session, and as much for parameters: client libraries keep some hundred statements."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
+import time
 from typing import TYPE_CHECKING, Any, cast
 
 import structlog
@@ -20,6 +21,10 @@ if TYPE_CHECKING:
 log = structlog.get_logger("pgsql")
 _SEND_BYTES = 1 << 16
 """Answers of less are sent together."""
+_MAX_BUSY_S = 0.005
+"""A session with pipelined statements yields to the event loop after this time."""
+_CLOSE_TIMEOUT_S = 10.0
+"""How long a client can take to read the last bytes of a closed session."""
 
 
 class ClientGone(ConnectionError):
@@ -42,6 +47,7 @@ class ClientLink(asyncio.Protocol):
         self._unsent: list[bytes] = []
         self._unsent_bytes = 0
         self._task: asyncio.Task[None] | None = None
+        self._resumed_s = time.monotonic()
         self.is_encrypted = False
         self.address = ""
         self.sent_bytes = 0
@@ -101,6 +107,7 @@ class ClientLink(asyncio.Protocol):
             raise ClientGone
         self._transport.resume_reading()
         await self._arrived.wait()
+        self._resumed_s = time.monotonic()
 
     def trust(self) -> None:
         """Take longer messages: the client has logged in."""
@@ -126,9 +133,12 @@ class ClientLink(asyncio.Protocol):
         self._unsent_bytes += len(data)
 
     async def drain(self) -> None:
-        """Send what has come together if it is much, and wait until the client takes it."""
+        """Flush the output if it is large, and yield to the event loop if this session has been busy for long."""
         if self._unsent_bytes >= _SEND_BYTES:
             await self.flush()
+        if time.monotonic() - self._resumed_s > _MAX_BUSY_S:
+            await asyncio.sleep(0)
+            self._resumed_s = time.monotonic()
 
     async def flush(self) -> None:
         """Send everything, and wait until the client has taken most of it. Raises ClientGone."""
@@ -157,6 +167,9 @@ class ClientLink(asyncio.Protocol):
         """Close the connection after what is being sent."""
         if self._transport is not None:
             self._transport.writelines(self._unsent)
+            if self._transport.get_write_buffer_size():
+                # Otherwise a client that does not read would keep the socket open, outside every connection limit.
+                asyncio.get_running_loop().call_later(_CLOSE_TIMEOUT_S, self.abort)
             self._transport.close()
 
     def abort(self) -> None:

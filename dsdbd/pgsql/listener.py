@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.config import join_address, split_address
 from dsdbd.config.further_addresses import pgsql_address
 from dsdbd.errors import AddressError, DSDBError, Unavailable
@@ -20,6 +19,7 @@ from dsdbd.pgsql.link import ClientLink
 from dsdbd.pgsql.login import log_in
 from dsdbd.pgsql.messages import client, server
 from dsdbd.pgsql.questions import Questions
+from dsdbd.pgsql.row_stream import RowMemory
 from dsdbd.pgsql.session import Session
 from dsdbd.pgsql.session_settings import SessionSettings
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState, pgsql_error
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.http.auth.authorizer import Authorizer
-    from dsdbd.sql.answer import SqlSession
+    from dsdbd.pgsql.access import Login
     from dsdbd.sql.engine import SqlEngine
 
 log = structlog.get_logger("pgsql")
@@ -67,7 +67,7 @@ class PgsqlListener:
         self._sessions: dict[int, tuple[int, Session]] = {}
         """By the number that the client has, with its key: both are secret."""
         self._max_sessions = min(MAX_SQL_CONNECTIONS, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // _PART_OF_FILES)
-        self._budget = ByteBudget(MAX_SQL_ROWS_HELD, "rows of cursors")
+        self._row_memory = RowMemory(MAX_SQL_ROWS_HELD)
         self._is_stopping = False
         self._counters = dict.fromkeys(_COUNTERS, 0)
         node.statistics.register("pgsql", self._counters)
@@ -152,8 +152,12 @@ class PgsqlListener:
         except Unavailable as error:
             raise PgsqlError(SqlState.NOT_READY, error.message) from error
         try:
-            asker = await log_in(
-                link, startup.parameters, self._auth, self._node.metadata.state, needs_tls=self._tls() is not None
+            login = await log_in(
+                link,
+                startup.parameters,
+                self._auth,
+                lambda: self._node.metadata.state,
+                needs_tls=self._tls() is not None,
             )
         except PgsqlError as error:
             self._refuse(link, startup, error)
@@ -164,7 +168,7 @@ class PgsqlListener:
                 SqlState.TOO_MANY_CONNECTIONS, f"this node has {self._max_sessions} SQL sessions, its most"
             )
         link.trust()
-        return await self._welcome(link, startup, asker, ending)
+        return await self._welcome(link, startup, login, ending)
 
     async def _startup(self, link: ClientLink) -> client.Startup | None:
         """The begin of a session, after that of the encryption; None for one that ended another one's statement."""
@@ -184,24 +188,24 @@ class PgsqlListener:
         return None
 
     async def _welcome(
-        self, link: ClientLink, startup: client.Startup, asker: SqlSession, ending: contextlib.ExitStack
+        self, link: ClientLink, startup: client.Startup, login: Login, ending: contextlib.ExitStack
     ) -> Session:
         """Tell the client all that it has to know before its first statement."""
         name = startup.parameters.get("user", "")
         dialect = self._node.config.sql.pgsql_dialect
-        settings = SessionSettings(startup.parameters, name, is_admin=asker.is_admin, dialect=dialect)
-        runner = StatementRunner(self._questions, settings, asker, link.send, self._budget)
+        settings = SessionSettings(startup.parameters, name, is_admin=login.is_admin, dialect=dialect)
+        runner = StatementRunner(self._questions, settings, login, link.send, self._row_memory)
         session = Session(link, runner, self._counters)
         process, key = self._register(session)
         ending.callback(self._sessions.pop, process)
         link.send(server.LOGIN_OK)
-        for setting, value in settings.reported().items():
+        for setting, value in settings.take_reports().items():
             link.send(server.setting(setting, value))
         link.send(server.cancel_key(process, key))
         link.send(server.ready(IDLE))
         await link.flush()
         if self._node.config.http.log_enabled:
-            log.info("connected", address=link.address, user=asker.user or "-", database=asker.database)
+            log.info("connected", address=link.address, user=login.user or "-", database=login.database)
         return session
 
     def _refuse(self, link: ClientLink, startup: client.Startup, error: PgsqlError) -> None:

@@ -2,22 +2,21 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING
 
 from dsdbd.errors import Unauthenticated
 from dsdbd.http.auth.credentials import UserPassword
 from dsdbd.http.auth.node_signature import is_loopback_ip
+from dsdbd.pgsql.access import Login
 from dsdbd.pgsql.messages import client, server
 from dsdbd.pgsql.messages.reader import ProtocolViolation
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
-from dsdbd.sql.answer import SqlSession
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
     from dsdbd.http.auth.authorizer import Authorizer
-    from dsdbd.meta.state import MetaState
+    from dsdbd.meta.state import MetaState, User
     from dsdbd.pgsql.link import ClientLink
 
 _WITHOUT_MEASUREMENTS = "postgres"
@@ -26,8 +25,13 @@ _MAX_NAMED = 10
 
 
 async def log_in(
-    link: ClientLink, parameters: Mapping[str, str], auth: Authorizer, state: MetaState, *, needs_tls: bool
-) -> SqlSession:
+    link: ClientLink,
+    parameters: Mapping[str, str],
+    auth: Authorizer,
+    state: Callable[[], MetaState],
+    *,
+    needs_tls: bool,
+) -> Login:
     """Find out who the client is. ``needs_tls``: whether the API takes nothing unencrypted from other machines.
 
     Raises PgsqlError, ClientGone and Overloaded.
@@ -39,26 +43,23 @@ async def log_in(
             "Use sslmode=require.",
         )
     name = parameters.get("user", "")
-    user = await _user(link, name, auth) if auth.enabled else None
-    may_read = partial(auth.may_read, user)
+    user = await _user(link, name, auth, state) if auth.enabled else None
     database = parameters.get("database") or name
-    if database in state.databases:
-        if not may_read(database):
-            raise PgsqlError(SqlState.FORBIDDEN, f'user "{user}" may not read the database "{database}"')
-    elif database == _WITHOUT_MEASUREMENTS:
-        database = ""
-    else:
-        readable = sorted(filter(may_read, state.databases))
+    databases = state().databases
+    login = Login(auth, state, user, database if database in databases else "", link.address)
+    if database in databases:
+        if not login.may_read(database):
+            raise PgsqlError(SqlState.FORBIDDEN, f'user "{login.user}" may not read the database "{database}"')
+    elif database != _WITHOUT_MEASUREMENTS:
+        readable = sorted(filter(login.may_read, databases))
         named = ", ".join(readable[:_MAX_NAMED]) + (", …" if len(readable) > _MAX_NAMED else "")
         hint = f"There are: {named}." if named else "There is none yet that you may read."
         raise PgsqlError(SqlState.UNKNOWN_DATABASE, f'database "{database}" does not exist', hint)
-    return SqlSession(
-        may_read=may_read, database=database, user=user, is_admin=auth.is_administrator(user), address=link.address
-    )
+    return login
 
 
-async def _user(link: ClientLink, name: str, auth: Authorizer) -> str:
-    """The user whose password the client sends."""
+async def _user(link: ClientLink, name: str, auth: Authorizer, state: Callable[[], MetaState]) -> User:
+    """Request the password, and return the account against which it was verified."""
     if not auth.has_admin:
         raise PgsqlError(SqlState.NOT_AUTHORIZED, "create admin user first or disable authentication")
     # Passwords are stored as scrypt hashes, with which none of the protocol's other methods can be answered.
@@ -67,7 +68,8 @@ async def _user(link: ClientLink, name: str, auth: Authorizer) -> str:
     letter, content = await link.message()
     if letter != b"p":
         raise ProtocolViolation("expected a password")
+    users = state().users  # the account can be replaced while the password is verified
     try:
-        return await auth.log_in(UserPassword(name, client.parse_text(content)), link.address)
+        return users[await auth.log_in(UserPassword(name, client.parse_text(content)), link.address)]
     except Unauthenticated as error:
         raise PgsqlError(SqlState.WRONG_PASSWORD, f'password authentication failed for user "{name}"') from error

@@ -28,14 +28,16 @@ class Questions:
         """Whether statements wait for a place in the engine."""
         return self._engine.waiting > 0
 
+    async def catch_up(self) -> None:
+        """Wait for committed metadata, such as dropped users. Call this before each query. Raises Unavailable."""
+        await self._catch_up.catch_up()
+
     async def run(self, text: str, session: SqlSession, parameters: Sequence[object]) -> SqlAnswer:
         """Run a statement. Raises DSDBError."""
         if self._node.config.data.query_log_enabled:
             log_statement(text, session.database, session.user, session.address, "")
-        await self._catch_up.catch_up()
         return await self._engine.run(text, session, parameters)
 
     async def describe(self, text: str, session: SqlSession) -> Description:
         """What a statement takes and gives. Raises DSDBError."""
-        await self._catch_up.catch_up()
         return await self._engine.describe(text, session)

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
 _SLICE_BYTES = 1 << 20
 """Values that are encoded in one go, and then sent before the next."""
+_MAX_INLINE_BYTES = 1 << 16
+"""Larger batches are encoded in a thread even if they have few values, because one value can be a long array."""
 
 
 async def send_rows(link: ClientLink, portal: Portal, most: int | None, zone: str) -> int:
@@ -65,6 +67,6 @@ def _least(*limits: int | None) -> int | None:
 
 
 async def _encoded(form: AnswerForm, batch: Any) -> Any:
-    if batch.num_rows * batch.num_columns <= SMALL_ANSWER_CELLS:
+    if batch.num_rows * batch.num_columns <= SMALL_ANSWER_CELLS and batch.nbytes <= _MAX_INLINE_BYTES:
         return form.rows(batch)
     return await asyncio.to_thread(form.rows, batch)

@@ -7,41 +7,73 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow as pa
 
-from dsdbd.cluster.load.byte_budget import Hold
 from dsdbd.errors import DSDBError, Overloaded
-from dsdbd.limits import MAX_SQL_ROWS_HELD
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
 from dsdbd.sql.answer import SqlAnswer
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Sequence
+    from collections.abc import AsyncGenerator, Callable, Sequence
 
-    from dsdbd.cluster.load.byte_budget import ByteBudget
+
+class RowMemory:
+    """Limits the memory that the unread rows of all open cursors on a node use.
+
+    When the limit is reached, the session that uses the most memory loses a cursor. A client that stops reading
+    therefore cannot keep other clients from using their share.
+    """
+
+    def __init__(self, limit_bytes: int) -> None:
+        self._limit_bytes = limit_bytes
+        self._total_bytes = 0
+        self._sessions: dict[object, dict[RowStream, int]] = {}
+
+    def reserve(self, session: object, stream: RowStream, size_bytes: int) -> None:
+        """Account for more rows of a stream. Raises Overloaded if its own session uses the most memory."""
+        streams = self._sessions.setdefault(session, {})
+        streams[stream] = streams.get(stream, 0) + size_bytes
+        self._total_bytes += size_bytes
+        while self._total_bytes > self._limit_bytes:
+            error = Overloaded(
+                f"the rows of open cursors exceed this node's limit of {self._limit_bytes >> 20} MB, and this session "
+                "uses the most: close a cursor, or read its rows before you run another statement"
+            )
+            largest = max(self._sessions.values(), key=lambda sizes: sum(sizes.values()))
+            if largest is streams:
+                raise error
+            max(largest, key=largest.__getitem__).fail(error)
+
+    def release(self, session: object, stream: RowStream) -> None:
+        """Release all memory of a stream."""
+        streams = self._sessions.get(session, {})
+        self._total_bytes -= streams.pop(stream, 0)
+        if not streams:
+            self._sessions.pop(session, None)
 
 
 class RowStream:
-    """Gives batches of at most as many rows as are asked for.
+    """Returns batches with at most the requested number of rows.
 
-    As long as it ``runs``, the statement has one of the few places in the engine, for which others may wait.
+    While it ``runs``, the statement occupies one of the engine's slots. ``session`` identifies its owner in ``memory``.
+    ``verify`` raises an error if the user may no longer read the rows.
     """
 
-    def __init__(self, answer: SqlAnswer, budget: ByteBudget) -> None:
+    def __init__(self, answer: SqlAnswer, memory: RowMemory, session: object, verify: Callable[[], None]) -> None:
         self.schema = answer.schema
         self.runs = True
         self._answer = answer
         self._batches = answer.__aiter__()
         self._ready: deque[Any] = deque()
-        self._budget = budget
-        self._hold = Hold(budget)
+        self._memory = memory
+        self._session = session
+        self._verify = verify
         self._failure: DSDBError | None = None
-        """Why the statement ended while nobody took its rows."""
+        """Why the statement failed while the client was not reading."""
 
     async def next(self, most: int | None) -> Any:
-        """The next batch; None after the last row. Raises DSDBError."""
-        if self._failure is not None:
-            raise self._failure
+        """Return the next batch, or None after the last row. Raises DSDBError."""
         if not self._ready and not await self._read():
             return None
+        self._verify()
         batch = self._ready.popleft()
         if most is not None and batch.num_rows > most:
             self._ready.appendleft(batch.slice(most))
@@ -49,42 +81,51 @@ class RowStream:
         return batch
 
     async def _read(self) -> bool:
-        """Get one more batch from the engine; False after the last one, with which the statement ends."""
-        batch = await anext(self._batches, None) if self.runs else None
-        if batch is None:
-            await self._end()
-            return False
-        self._ready.append(batch)
-        return True
+        """Get one more batch from the engine. Return False, and end the statement, after the last batch."""
+        batch = await anext(self._batches, None) if self.runs and self._failure is None else None
+        if batch is not None and self._failure is None:
+            self._ready.append(batch)
+            return True
+        if not self._ready:
+            self._memory.release(self._session, self)
+        await self._end()
+        if self._failure is not None:
+            raise self._failure
+        return False
 
     async def keep_rest(self) -> None:
-        """Take the rows that are left into memory, so that the statement ends. Raises Overloaded for too many."""
-        while await self._read():
-            size_bytes = self._ready[-1].nbytes
-            if self._budget.held_bytes + size_bytes > MAX_SQL_ROWS_HELD:
-                raise Overloaded(
-                    f"the rows of open cursors need more than the {MAX_SQL_ROWS_HELD >> 20} MB that this node keeps of "
-                    "them between statements: close a cursor, or take its rows first"
-                )
-            self._hold.grow(size_bytes)
+        """Read the remaining rows into memory, so that the statement ends. Raises Overloaded if they do not fit."""
+        try:
+            self._memory.reserve(self._session, self, sum(batch.nbytes for batch in self._ready))
+            while await self._read():
+                self._memory.reserve(self._session, self, self._ready[-1].nbytes)
+        except DSDBError as error:
+            self.fail(error)
+            await self._end()
+            raise
 
     async def give_way(self) -> None:
-        """End the statement because others wait for its place, and keep its rows if they are not too many."""
+        """End the statement because other statements wait for its slot. Keep its rows if they fit in memory."""
         try:
             await self.keep_rest()
         except Overloaded:
-            await self.close()
-            self._failure = PgsqlError(
-                SqlState.CANCELLED, "the statement ended because others waited while none of its rows was taken"
-            )
-        except DSDBError as error:
-            await self.close()
-            self._failure = error
+            message = "the statement ended because others waited while none of its rows was taken"
+            self.fail(PgsqlError(SqlState.CANCELLED, message))
+        except DSDBError:
+            pass  # the next read reports it
+
+    def fail(self, error: DSDBError) -> None:
+        """Discard the rows in memory. The next read raises ``error``."""
+        self._failure = error
+        self._discard()
+
+    def _discard(self) -> None:
+        self._ready.clear()
+        self._memory.release(self._session, self)
 
     async def close(self) -> None:
-        """End the statement, and forget its rows."""
-        self._ready.clear()
-        self._hold.release()
+        """End the statement, and discard its rows."""
+        self._discard()
         await self._end()
 
     async def _end(self) -> None:
@@ -108,13 +149,18 @@ def columns_changed() -> PgsqlError:
     return PgsqlError(SqlState.NOT_SUPPORTED, message, routine=routine)
 
 
-def few_rows(names: Sequence[str], rows: Sequence[Sequence[str]]) -> SqlAnswer:
-    """An answer of texts that are there already."""
+def text_batch(names: Sequence[str], rows: Sequence[Sequence[str]]) -> Any:
+    """Return a batch whose columns are all strings."""
     columns = [pa.array([row[place] for row in rows], pa.string()) for place in range(len(names))]
-    batch = pa.record_batch(columns, list(names))
+    return pa.record_batch(columns, list(names))
+
+
+def answer_of(batch: Any) -> SqlAnswer:
+    """Return a result that consists of one batch."""
 
     async def batches() -> AsyncGenerator[Any, None]:
-        yield batch
+        if batch.num_rows:
+            yield batch
 
     async def end() -> None:
         pass

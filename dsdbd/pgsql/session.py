@@ -16,13 +16,14 @@ import structlog
 
 from dsdbd.errors import DSDBError
 from dsdbd.limits import MAX_QUERY_CHARS
+from dsdbd.pgsql.access import LoginExpired
 from dsdbd.pgsql.answer_forms import told_columns
 from dsdbd.pgsql.messages import client, server
 from dsdbd.pgsql.messages.reader import ProtocolViolation
 from dsdbd.pgsql.row_sender import send_rows
 from dsdbd.pgsql.shelf import Shelf
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState, pgsql_error
-from dsdbd.pgsql.statement_runner import FAILED, IDLE, OPEN, Portal, Told
+from dsdbd.pgsql.statement_runner import IDLE, Portal, Told
 from dsdbd.pgsql.statements import commands, parse
 from dsdbd.pgsql.values.parameters import decode
 from dsdbd.pgsql.values.types import type_of_oid
@@ -38,7 +39,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("pgsql")
 _INLINE_CHARS = 2_000
-"""Texts up to this length are divided on the event loop, in a millisecond or two."""
+"""Statements and parameters up to this length are parsed on the event loop, in a millisecond or two."""
 _IDLE_S = 1.0
 """After so long without a message a client does not take the rows of its statements."""
 _UNKNOWN = (0, 705)
@@ -102,6 +103,7 @@ class Session:
                 if handler is None:
                     raise ProtocolViolation(f"invalid frontend message type {letter[0]}")
                 await handler(content)
+                await self._link.drain()
         finally:
             await self._runner.close_portals(all_of_them=True)
 
@@ -120,7 +122,7 @@ class Session:
         """Tell the client of errors inside."""
         try:
             yield
-        except ProtocolViolation:
+        except (ProtocolViolation, LoginExpired):
             raise
         except DSDBError as error:
             self._fail(pgsql_error(error))
@@ -132,8 +134,7 @@ class Session:
 
     def _fail(self, error: PgsqlError) -> None:
         self._counters["errors"] += 1
-        if self._runner.transaction == OPEN:
-            self._runner.transaction = FAILED
+        self._runner.fail()
         self._link.send(server.error(error))
 
     @contextlib.asynccontextmanager
@@ -157,18 +158,20 @@ class Session:
             found = await _parsed(client.parse_text(content))
             if not found:
                 self._link.send(server.EMPTY_QUERY)
+            self._runner.is_implicit_block = len(found) > 1
             for command in found:
                 await self._run_whole(command)
+                await self._link.drain()
         await self._be_ready()
 
     async def _run_whole(self, command: Command) -> None:
         """Run a statement, and send all that it gives."""
         async with self._limited():
             portal = Portal(command)
-            portal.outcome = await self._runner.run(command)
-            rows = portal.outcome.rows
+            outcome = await self._runner.start(portal)
+            rows = outcome.rows
             try:
-                if rows is not None and portal.outcome.copy is None:
+                if rows is not None and outcome.copy is None:
                     self._link.send(told_columns(rows.schema, ()))
                 await self._send(portal, None)
             finally:
@@ -212,12 +215,15 @@ class Session:
             types = await self._parameter_types(prepared, len(message.parameters))
             formats = client.binary_flags(message.parameter_formats, len(message.parameters))
             zone = self._runner.settings.time_zone
-            for value, oid, is_binary in zip(message.parameters, types, formats, strict=True):
-                parameters.append(decode(value, type_of_oid(oid), is_binary=is_binary, zone=zone))
+            values = (
+                decode(value, type_of_oid(oid), is_binary=is_binary, zone=zone)
+                for value, oid, is_binary in zip(message.parameters, types, formats, strict=True)
+            )
+            parameters = list(values) if size_bytes <= _INLINE_CHARS else await asyncio.to_thread(list, values)
         portal = Portal(prepared.command, parameters, message.result_formats, prepared.told)
         if not message.portal:
             await self._runner.close_portal("")
-        self._runner.portals.put(message.portal, portal, size_bytes)
+        self._runner.add_portal(message.portal, portal, size_bytes)
         self._link.send(server.BOUND)
 
     async def _parameter_types(self, prepared: Prepared, count: int | None = None) -> list[int]:
@@ -249,6 +255,7 @@ class Session:
 
     async def _describe_statement(self, name: str) -> None:
         prepared = self._prepared.get(name)
+        prepared.description = None  # the privileges, the search path or the columns may have changed
         self._link.send(server.parameter_types(await self._parameter_types(prepared)))
         if isinstance(prepared.command, commands.Question):
             assert prepared.description is not None, "its parameters are known"
@@ -273,8 +280,7 @@ class Session:
             self._link.send(server.EMPTY_QUERY)
             return
         async with self._limited():
-            if portal.outcome is None:
-                portal.outcome = await self._runner.run(portal.command, portal.parameters)
+            await self._runner.start(portal)
             await self._send(portal, most)
 
     async def _close(self, content: bytes) -> None:
@@ -300,6 +306,7 @@ class Session:
         await self._be_ready()
 
     async def _be_ready(self) -> None:
+        self._runner.finish()
         self._link.send(server.ready(self._runner.transaction))
         await self._link.flush()
 
@@ -324,6 +331,6 @@ def _question_of(command: Command | None) -> Question | None:
     match command:
         case commands.Question():
             return command
-        case commands.CopyOut(question) | commands.DeclareCursor(_, question):
+        case commands.CopyOut(question) | commands.DeclareCursor(_, question) | commands.SetConfig(question):
             return question
     return None

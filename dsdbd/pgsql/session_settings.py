@@ -1,19 +1,20 @@
-"""The settings of one session: what SET, RESET and SHOW are about. Pure."""
+"""The settings of one session, and how transactions and savepoints restore them. Pure."""
 
 from __future__ import annotations
 
-import functools
 import re
-from typing import TYPE_CHECKING
-from zoneinfo import ZoneInfo, available_timezones
+from typing import TYPE_CHECKING, Any
 
+import msgspec
+
+from dsdbd.limits import MAX_SQL_SESSION_BYTES, MAX_SQL_SETTINGS_CHARS
+from dsdbd.pgsql.setting_values import checked_value, is_utf8, schema_names
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
-from dsdbd.sql.catalog.settings import SETTINGS
+from dsdbd.sql.catalog.names import PG_CATALOG, PUBLIC
+from dsdbd.sql.catalog.settings import SETTINGS, canonical_name, milliseconds
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-
-    from dsdbd.sql.answer import Dialect
+    from collections.abc import Iterator, Mapping
 
 REPORTED = (
     "application_name",
@@ -30,163 +31,214 @@ REPORTED = (
     "standard_conforming_strings",
     "TimeZone",
 )
-"""Clients are told the values of these, at the begin and after each change."""
-_DEFAULTS = {**SETTINGS, "in_hot_standby": "off", "session_authorization": "", "extra_float_digits": "1"}
-_NAMES = {name.lower(): name for name in _DEFAULTS}
-_FIXED = re.compile(
-    r"block_size|in_hot_standby|integer_datetimes|is_superuser|lc_\w+|max_identifier_length|max_index_keys|server_\w+"
-    r"|session_authorization"
-)
+"""Clients receive these settings in ParameterStatus messages, at startup and after each change."""
 _WITHOUT_EFFECT = re.compile(
-    r"(default_)?transaction_\w+|enable_\w+|\w+_timeout|max_parallel_\w+|client_min_messages|jit|row_security|work_mem"
-    r"|synchronous_commit|quote_all_identifiers|check_function_bodies|xmloption|\w+\.\w+"
+    r"enable_\w+|\w+_timeout|max_parallel_\w+|row_security|synchronous_commit|check_function_bodies|xmloption|.*\..*"
 )
-"""Settings of PostgreSQL that clients may give any value, and those of programs, which have a dot."""
-_TIMEOUT = re.compile(r"(\d+)\s*(us|ms|s|min|h|d|)")
-_MILLISECONDS = {"us": 1e-3, "ms": 1.0, "": 1.0, "s": 1e3, "min": 6e4, "h": 3.6e6, "d": 8.64e7}
-_OFFSET = re.compile(r"(?:<[^>]+>)?(utc|gmt)?([+-]?)(\d{1,2})(?::?00)?", re.IGNORECASE)
-_OPTION = re.compile(r"(?:-c\s*|--)([\w.-]+)=((?:\\.|[^\\\s])*)")
+"""PostgreSQL settings that do not change results here, and custom settings, whose names contain a dot."""
+_ARGUMENT = re.compile(r"(?:\\.|[^\\\s])++", re.DOTALL)
+_ENTRY_BYTES = 100
+"""The approximate overhead of a savepoint or a saved value."""
+
+
+class _Value(msgspec.Struct, frozen=True):
+    """``current`` applies now, and ``committed`` applies after COMMIT. They differ after SET LOCAL."""
+
+    current: str
+    committed: str
+
+
+class _Level(msgspec.Struct):
+    """A transaction or a savepoint, with the earlier values of the settings that were changed since it started."""
+
+    name: str
+    saved: dict[str, _Value] = {}
 
 
 class SessionSettings:
-    """The values of one session. ``startup``: what its client asked for at the begin."""
+    """The settings of one session. Every change belongs to a transaction until ``commit`` or ``rollback`` is called.
+
+    ``startup`` has the parameters of the client's startup message. ``dialect`` is the configured default.
+    """
 
     def __init__(self, startup: Mapping[str, str], user: str, *, is_admin: bool, dialect: str = "duckdb") -> None:
-        given = {"session_authorization": user, "is_superuser": "on" if is_admin else "off", "dsdb.dialect": dialect}
+        self._user = user
+        self.is_admin = is_admin
+        self._initial = {"session_authorization": user, "dsdb.dialect": dialect}
         for name, value in (*_options(startup.get("options", "")), *startup.items()):
             key = name.lower()
             if key in ("user", "database", "options", "replication") or key.startswith("_pq_."):
                 continue
-            if key == "client_encoding" and not _is_utf8(value):
-                continue  # the client is told which one it gets
-            given[_NAMES.get(key, key)] = _checked(key, value)
-        self._first = _DEFAULTS | given
-        self._values = dict(self._first)
+            if key == "client_encoding" and not is_utf8(value):
+                continue  # ParameterStatus tells the client which encoding it gets
+            self._initial[canonical_name(key)] = self._checked(key, value)
+        self._values = {name: _Value(value, value) for name, value in self._initial.items()}
+        self._levels = [_Level("")]
+        self._saved_bytes = 0
+        self._reported: dict[str, str] = {}
+
+    # --- reading
 
     def get(self, name: str) -> str | None:
-        """The value of a setting; None if there is none of that name."""
-        key = name.lower()
-        return self._values.get(_NAMES.get(key, key))
+        """Return the value of a setting, or None if it does not exist."""
+        name = canonical_name(name)
+        if name == "is_superuser":
+            return "on" if self.is_admin else "off"
+        value = self._values.get(name)
+        return SETTINGS.get(name) if value is None else value.current
 
-    def set(self, name: str, value: str | None) -> bool:
-        """Change a setting, with None to its first value; whether that has a meaning. Raises PgsqlError."""
-        key = name.lower()
-        own = _NAMES.get(key, key)
-        if value is None:
-            value = self._first.get(own)
-            if value is None:
-                self._values.pop(own, None)
-                return True
-        self._values[own] = _checked(key, value)
-        return key in _NAMES or _WITHOUT_EFFECT.fullmatch(key) is not None
-
-    def reset(self) -> None:
-        """Give every setting its first value."""
-        self._values = dict(self._first)
+    def _changed(self) -> dict[str, str]:
+        values = {name: value.current for name, value in self._values.items()}
+        values["is_superuser"] = "on" if self.is_admin else "off"
+        return {name: value for name, value in values.items() if value != SETTINGS.get(name)}
 
     def all(self) -> list[tuple[str, str]]:
-        """Every setting with its value, by name."""
-        return sorted(self._values.items(), key=lambda item: item[0].lower())
+        """Return every setting with its value, sorted by name."""
+        return sorted((SETTINGS | self._changed()).items(), key=lambda item: item[0].lower())
 
-    def reported(self) -> dict[str, str]:
-        """The settings that clients follow."""
-        return {name: self._values[name] for name in REPORTED}
+    def take_reports(self) -> dict[str, str]:
+        """Return the reported settings that have changed since the previous call."""
+        before, self._reported = self._reported, {name: self.get(name) or "" for name in REPORTED}
+        return {name: value for name, value in self._reported.items() if before.get(name) != value}
+
+    def for_statement(self) -> dict[str, Any]:
+        """Return the fields of ``SqlSession`` that depend on settings."""
+        names = schema_names(self.get("search_path") or "") or ()
+        path = tuple(dict.fromkeys(self._user if name == "$user" else name for name in names))
+        return {
+            "time_zone": self.time_zone,
+            "dialect": self.get("dsdb.dialect"),
+            # An empty tuple means the default. PostgreSQL searches only pg_catalog if the path is empty.
+            "search_path": () if path == (PUBLIC,) else tuple(filter(None, path)) or (PG_CATALOG,),
+            "settings": self._changed(),
+        }
 
     @property
     def time_zone(self) -> str:
-        """In which times are written."""
-        return self._values["TimeZone"]
-
-    @property
-    def dialect(self) -> Dialect:
-        """The dialect in which statements are interpreted."""
-        return "postgresql" if self._values["dsdb.dialect"] == "postgresql" else "duckdb"
+        """The time zone in which timestamps are written."""
+        return self.get("TimeZone") or "UTC"
 
     @property
     def statement_timeout_s(self) -> float | None:
-        """How long a statement may take; None for any time."""
-        return float(self._values["statement_timeout"]) / 1e3 or None
+        """The time limit of a statement, or None for no limit."""
+        return (milliseconds(self.get("statement_timeout") or "0") or 0) / 1e3 or None
 
+    # --- changing
 
-def _options(text: str) -> Iterable[tuple[str, str]]:
-    """The settings in ``-c name=value --name=value``."""
-    for name, value in _OPTION.findall(text):
-        yield name.replace("-", "_"), re.sub(r"\\(.)", r"\1", value)
+    def set(self, name: str, value: str | None, *, is_local: bool = False) -> bool:
+        """Change a setting, or reset it if ``value`` is None. Return whether DSDB knows it. Raises PgsqlError."""
+        key, name = name.lower(), canonical_name(name)
+        if value is None:
+            value = self._initial_value(name)
+        if len(name) + len(value) + self._size_chars(without=name) > MAX_SQL_SETTINGS_CHARS:
+            message = f"the settings of a session are limited to {MAX_SQL_SETTINGS_CHARS} characters"
+            raise PgsqlError(SqlState.TOO_LARGE, message, "Pass large values as parameters.")
+        self._store(name, self._checked(key, value), is_local=is_local)
+        return name in SETTINGS or _WITHOUT_EFFECT.fullmatch(key) is not None
 
+    def reset(self) -> None:
+        """Reset every setting to its value at the start of the session."""
+        for name in self._values:
+            self._store(name, self._initial_value(name), is_local=False)
 
-def _checked(key: str, value: str) -> str:
-    """The value as it is shown. Raises PgsqlError."""
-    if _FIXED.fullmatch(key):
-        raise PgsqlError(SqlState.BAD_PARAMETER, f'parameter "{key}" cannot be changed')
-    check = _CHECKS.get(key)
-    checked = value if check is None else check(value)
-    if checked is None:
-        shown = _NAMES.get(key, key)
-        raise PgsqlError(
-            SqlState.BAD_PARAMETER, f'invalid value for parameter "{shown}": "{value}"', _HINTS.get(key, "")
+    def _initial_value(self, name: str) -> str:
+        """As in PostgreSQL, a custom setting is an empty string after a reset or rollback."""
+        return self._initial.get(name, SETTINGS.get(name, ""))
+
+    def _size_chars(self, without: str) -> int:
+        sizes = (
+            _ENTRY_BYTES + len(name) + max(len(value.current), len(value.committed))
+            for name, value in self._values.items()
+            if name != without
         )
-    return checked
+        return sum(sizes)
+
+    def _checked(self, key: str, value: str) -> str:
+        if key in ("role", "session_authorization") and value not in (self._user, SETTINGS[key] or self._user):
+            message = f'cannot switch to the user "{value}": a session always has the privileges of its login'
+            raise PgsqlError(SqlState.NOT_SUPPORTED, message, "Open a connection as that user.")
+        return checked_value(key, value)
+
+    def _store(self, name: str, value: str, *, is_local: bool) -> None:
+        initial = self._initial_value(name)
+        before = self._values.get(name) or _Value(initial, initial)
+        after = _Value(value, before.committed if is_local else value)
+        saved = self._levels[-1].saved
+        if after != before and name not in saved:
+            self._reserve(_size_bytes(before))
+            saved[name] = before
+        self._values[name] = after
+
+    def _reserve(self, size_bytes: int) -> None:
+        if self._saved_bytes + size_bytes > MAX_SQL_SESSION_BYTES:
+            message = f"the savepoints of a transaction are limited to {MAX_SQL_SESSION_BYTES >> 20} MB"
+            raise PgsqlError(SqlState.OUT_OF_MEMORY, message, "Release savepoints, or end the transaction.")
+        self._saved_bytes += size_bytes
+
+    # --- transactions
+
+    def commit(self) -> None:
+        """Keep the changes of the transaction, except those of SET LOCAL."""
+        for level in self._levels:
+            for name in level.saved:
+                committed = self._values[name].committed
+                self._values[name] = _Value(committed, committed)
+        self._levels, self._saved_bytes = [_Level("")], 0
+
+    def rollback(self) -> None:
+        """Undo all changes of the transaction."""
+        self._undo(0)
+
+    def abort(self) -> None:
+        """Undo the changes since the latest savepoint, or all changes if there is none, as an error does."""
+        self._undo(len(self._levels) - 1)
+
+    def savepoint(self, name: str) -> None:
+        """Create a savepoint. Raises PgsqlError."""
+        self._reserve(_ENTRY_BYTES + len(name))
+        self._levels.append(_Level(name))
+
+    def rollback_to(self, name: str) -> None:
+        """Undo the changes since a savepoint, and keep the savepoint. Raises PgsqlError."""
+        self._undo(self._find(name))
+
+    def release(self, name: str) -> None:
+        """Remove a savepoint and all later savepoints, and keep their changes. Raises PgsqlError."""
+        self._merge_into(self._find(name) - 1)
+
+    def _find(self, name: str) -> int:
+        for index in range(len(self._levels) - 1, 0, -1):
+            if self._levels[index].name == name:
+                return index
+        raise PgsqlError(SqlState.UNKNOWN_SAVEPOINT, f'savepoint "{name}" does not exist')
+
+    def _merge_into(self, index: int) -> None:
+        """Remove the levels after ``index``. The oldest saved value of each setting moves to that level."""
+        saved = self._levels[index].saved
+        for level in self._levels[index + 1 :]:
+            self._saved_bytes -= _ENTRY_BYTES + len(level.name)
+            for name, value in level.saved.items():
+                if name in saved:
+                    self._saved_bytes -= _size_bytes(value)
+                else:
+                    saved[name] = value
+        del self._levels[index + 1 :]
+
+    def _undo(self, index: int) -> None:
+        self._merge_into(index)
+        saved = self._levels[index].saved
+        self._values |= saved
+        self._saved_bytes -= sum(map(_size_bytes, saved.values()))
+        saved.clear()
 
 
-def _is_utf8(value: str) -> bool:
-    """Whether a client takes UTF-8; SQL_ASCII means that it takes any bytes."""
-    return re.sub(r"\W|_", "", value.lower()) in ("utf8", "unicode", "sqlascii")
+def _size_bytes(value: _Value) -> int:
+    return _ENTRY_BYTES + len(value.current) + len(value.committed)
 
 
-def _zone(value: str) -> str | None:
-    """The name of a time zone, or of an offset of whole hours."""
-    try:
-        return ZoneInfo(value).key
-    except (OSError, ValueError, KeyError):
-        pass
-    known = _zones().get(value.lower())
-    if known is not None:
-        return known
-    found = _OFFSET.fullmatch(value.strip())
-    if found is None or int(found[3]) > 12:
-        return None
-    # With a name or in the form of POSIX it counts to the west, as in Etc/GMT+5; alone, as in ISO 8601, to the east.
-    is_west = found[2] != "-"
-    if found[1] is None and not value.startswith("<"):
-        is_west = not is_west
-    return f"Etc/GMT{'+' if is_west else '-'}{int(found[3])}"
-
-
-@functools.cache
-def _zones() -> dict[str, str]:
-    return {name.lower(): name for name in available_timezones()}
-
-
-def _timeout(value: str) -> str | None:
-    """Milliseconds."""
-    found = _TIMEOUT.fullmatch(value.strip())
-    return None if found is None else str(round(int(found[1]) * _MILLISECONDS[found[2]]))
-
-
-def _date_style(value: str) -> str | None:
-    words = [word.strip().upper() for word in value.split(",")]
-    order = next((word for word in words if word in ("DMY", "MDY", "YMD")), "MDY")
-    return f"ISO, {order}" if all(word in ("ISO", "DMY", "MDY", "YMD") for word in words) else None
-
-
-def _only(*values: str) -> Callable[[str], str | None]:
-    """Accepts values that mean the first one."""
-    return lambda value: values[0] if value.lower() in values else None
-
-
-_CHECKS: dict[str, Callable[[str], str | None]] = {
-    "bytea_output": _only("hex"),
-    "client_encoding": lambda value: "UTF8" if _is_utf8(value) else None,
-    "datestyle": _date_style,
-    "dsdb.dialect": lambda value: value.lower() if value.lower() in ("duckdb", "postgresql") else None,
-    "intervalstyle": _only("postgres"),
-    "standard_conforming_strings": _only("on", "true", "yes", "1"),
-    "statement_timeout": _timeout,
-    "timezone": _zone,
-}
-_HINTS = {
-    "client_encoding": "This server speaks UTF8 only.",
-    "datestyle": "This server writes dates as in ISO 8601 only.",
-    "dsdb.dialect": "Available values: duckdb, postgresql.",
-    "timezone": "Take a name such as Europe/Berlin.",
-}
+def _options(text: str) -> Iterator[tuple[str, str]]:
+    """Yield the settings in ``-c name=value --name=value``."""
+    for argument in _ARGUMENT.findall(text):
+        name, has_value, value = re.sub(r"\\(.)", r"\1", argument).partition("=")
+        if has_value:
+            yield name.removeprefix("-c").removeprefix("--").replace("-", "_"), value

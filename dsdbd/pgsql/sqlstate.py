@@ -42,11 +42,13 @@ class SqlState(StrEnum):
     NOT_AUTHORIZED = "28000"
     WRONG_PASSWORD = "28P01"  # noqa: S105 - no password
     UNKNOWN_CURSOR = "34000"
+    UNKNOWN_SAVEPOINT = "3B001"
     UNKNOWN_DATABASE = "3D000"
     UNKNOWN_SCHEMA = "3F000"
     FORBIDDEN = "42501"
     REFUSED = "42000"
     SYNTAX = "42601"
+    BAD_NAME = "42602"
     AMBIGUOUS_COLUMN = "42702"
     UNKNOWN_COLUMN = "42703"
     UNKNOWN_SETTING = "42704"
@@ -110,6 +112,8 @@ _TEXTS = (
     (r"Cannot (compare|mix|combine) ", SqlState.WRONG_TYPES),
 )
 """The same words stand for many errors, which clients tell apart."""
+_MAX_SEARCHED_CHARS = 2_000
+"""Messages quote the statement, and these patterns take quadratic time."""
 _CLASSES: tuple[tuple[type[DSDBError], SqlState], ...] = (
     (ReadOnly, SqlState.READ_ONLY),
     (Forbidden, SqlState.FORBIDDEN),
@@ -139,8 +143,10 @@ def pgsql_error(error: DSDBError, offset: int = 0) -> PgsqlError:
 def _state_of(error: SqlError) -> SqlState:
     if error.kind == "Permission" and "SQL only reads" in error.message:
         return SqlState.READ_ONLY
+    if error.message.startswith("unrecognized configuration parameter"):
+        return SqlState.UNKNOWN_SETTING
     if error.kind in ("Binder", "Catalog", "Conversion"):
         for pattern, state in _TEXTS:
-            if re.search(pattern, error.message, re.IGNORECASE):
+            if re.search(pattern, error.message[:_MAX_SEARCHED_CHARS], re.IGNORECASE):
                 return state
     return _KINDS.get(error.kind, SqlState.REFUSED)

@@ -7,22 +7,26 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import pyarrow as pa
 
+from dsdbd.pgsql.access import StatementAccess
 from dsdbd.pgsql.messages import server
-from dsdbd.pgsql.row_stream import RowStream, few_rows
+from dsdbd.pgsql.row_stream import RowStream, answer_of, text_batch
+from dsdbd.pgsql.set_config_rows import apply_calls, result_schema
 from dsdbd.pgsql.shelf import Shelf
 from dsdbd.pgsql.sqlstate import READ_ONLY_HINT, PgsqlError, SqlState, pgsql_error
 from dsdbd.pgsql.statements import commands
 from dsdbd.sql.answer import SqlError
+from dsdbd.sql.catalog.settings import canonical_name
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
-    from dsdbd.cluster.load.byte_budget import ByteBudget
+    from dsdbd.pgsql.access import Login
     from dsdbd.pgsql.questions import Questions
+    from dsdbd.pgsql.row_stream import RowMemory
     from dsdbd.pgsql.session_settings import SessionSettings
     from dsdbd.pgsql.statements.commands import Command, Question
     from dsdbd.pgsql.values.copy import CopyFormat
-    from dsdbd.sql.answer import Description, SqlSession
+    from dsdbd.sql.answer import Description
 
 IDLE, OPEN, FAILED = b"I", b"T", b"E"
 """Whether a transaction is open, as clients are told it."""
@@ -61,50 +65,80 @@ class Portal(msgspec.Struct):
     outcome: Outcome | None = None
     is_held: bool = False
     """Whether it outlives its transaction."""
+    settings: Mapping[str, Any] | None = None
+    """The session's settings when the portal was created. Its query runs later, but must not see later changes."""
 
 
 class StatementRunner:
-    """``client``: whose statements these are. ``notify`` takes messages for the client that belong to no answer.
-
-    ``budget``: for rows that wait in memory until the client takes them.
-    """
+    """Runs the statements of ``login``. ``notify`` sends the client a message that is not part of a result."""
 
     def __init__(
         self,
         questions: Questions,
         settings: SessionSettings,
-        client: SqlSession,
+        login: Login,
         notify: Callable[[bytes], None],
-        budget: ByteBudget,
+        row_memory: RowMemory,
     ) -> None:
         self._questions = questions
-        self._client = client
+        self._login = login
         self._notify = notify
-        self._budget = budget
+        self._row_memory = row_memory
         self.settings = settings
         self.transaction = IDLE
+        self.is_implicit_block = False
+        """Whether the current message has several statements, which form a transaction block without BEGIN."""
         self.portals: Shelf[Portal] = Shelf("portal", SqlState.UNKNOWN_CURSOR, SqlState.EXISTING_CURSOR)
         self.forget_statements: Callable[[str | None], None] = lambda _: None
         """Forgets the prepared statement of a name, or all."""
 
-    def _session(self) -> SqlSession:
-        return msgspec.structs.replace(self._client, time_zone=self.settings.time_zone, dialect=self.settings.dialect)
+    def verify(self, command: Command | None) -> None:
+        """Raise PgsqlError if the login has expired, or if the transaction has failed and ``command`` continues it."""
+        self._login.verify()
+        self.settings.is_admin = self._login.is_admin
+        is_rollback = isinstance(command, commands.Savepoint) and command.tag == "ROLLBACK"
+        if self.transaction == FAILED and not is_rollback and not isinstance(command, commands.End):
+            raise PgsqlError(
+                SqlState.FAILED_TRANSACTION,
+                "current transaction is aborted, commands ignored until end of transaction block",
+            )
+
+    def fail(self) -> None:
+        """Abort the transaction after an error."""
+        self.settings.abort()
+        if self.transaction == OPEN:
+            self.transaction = FAILED
+
+    def finish(self) -> None:
+        """Commit an implicit transaction, and report changed settings. Call this before ReadyForQuery."""
+        self.is_implicit_block = False
+        if self.transaction == IDLE:
+            self.settings.commit()
+        for name, value in self.settings.take_reports().items():
+            self._notify(server.setting(name, value))
+
+    async def _access(self) -> StatementAccess:
+        """Prepare to send a query to the engine, and return the user's current privileges."""
+        await self._give_place_back()
+        await self._questions.catch_up()
+        return StatementAccess(self._login)
 
     async def describe(self, question: Question) -> Description:
-        """What a question takes and gives. Raises DSDBError."""
-        await self._give_place_back()
+        """Return the parameter types and result columns of a query. Raises DSDBError."""
+        session = msgspec.structs.replace((await self._access()).session, **self.settings.for_statement())
         try:
-            return await self._questions.describe(question.text, self._session())
+            return await self._questions.describe(question.text, session)
         except SqlError as error:
             raise pgsql_error(error, question.offset) from error
 
     async def schema_of(self, portal: Portal) -> Any:
-        """The schema of the rows of a statement, which begins for it if it only reads; None if it gives no rows."""
+        """Return the schema of a statement's rows, or None if it returns no rows. This starts a query."""
         match portal.command:
             case commands.Question():
-                if portal.outcome is None:
-                    portal.outcome = await self.run(portal.command, portal.parameters)
-                return portal.outcome.rows.schema if portal.outcome.rows is not None else None
+                rows = (await self.start(portal)).rows
+                return None if rows is None else rows.schema
+            case commands.SetConfig(question, names):
+                return result_schema((await self.describe(question)).schema, names)
             case commands.Show(name, question):
                 if self._shown(name) is None:
                     return (await self.describe(question)).schema
@@ -113,30 +147,34 @@ class StatementRunner:
                 return await self.schema_of(self.portals.get(name))
         return None
 
-    async def run(self, command: Command, parameters: Sequence[object] = ()) -> Outcome:
-        """Run a statement. Raises DSDBError."""
-        ends = isinstance(command, commands.End) or (isinstance(command, commands.Savepoint) and command.is_rollback)
-        if self.transaction == FAILED and not ends:
-            raise PgsqlError(
-                SqlState.FAILED_TRANSACTION,
-                "current transaction is aborted, commands ignored until end of transaction block",
-            )
+    async def start(self, portal: Portal) -> Outcome:
+        """Run the statement of a portal, unless it has already started. Raises DSDBError."""
+        assert portal.command is not None, "an empty statement does not run"
+        self.verify(portal.command)
+        if portal.outcome is None:
+            portal.outcome = await self._run(portal.command, portal)
+        return portal.outcome
+
+    async def _run(self, command: Command, portal: Portal) -> Outcome:
         match command:
             case commands.Question():
                 tag = "EXPLAIN" if command.text[:7].upper() == "EXPLAIN" else "SELECT"
-                return Outcome(tag, await self._ask(command, parameters))
+                return Outcome(tag, await self._ask(command, portal))
             case commands.CopyOut(question, form):
-                return Outcome("COPY", await self._ask(question, parameters), copy=form)
+                return Outcome("COPY", await self._ask(question, portal), copy=form)
+            case commands.SetConfig(question, names):
+                batch = await apply_calls(await self._ask(question, portal), names, self._set)
+                return Outcome("SELECT", self._stream(batch))
             case commands.Show(name, question):
                 rows = self._shown(name)
                 if rows is None:
-                    return Outcome("SHOW", await self._ask(question, parameters))
-                return Outcome("SHOW", RowStream(few_rows(self._columns(name), rows), self._budget))
+                    return Outcome("SHOW", await self._ask(question, portal))
+                return Outcome("SHOW", self._stream(text_batch(self._columns(name), rows)))
             case commands.DeclareCursor(name, question, is_held):
                 if self.transaction == IDLE and not is_held:
                     raise _needs_transaction("DECLARE CURSOR")
-                portal = Portal(question, parameters, is_held=is_held)
-                self.portals.put(name, portal, len(question.text))
+                cursor = Portal(question, portal.parameters, is_held=is_held)
+                self.add_portal(name, cursor, len(question.text))
                 return Outcome("DECLARE CURSOR")
             case commands.FetchRows(name, count, is_move):
                 return await self._fetch(self.portals.get(name), count, is_move=is_move)
@@ -162,17 +200,28 @@ class StatementRunner:
         for rows in self.running_rows() if self._questions.others_wait else ():
             await rows.give_way()
 
-    async def _ask(self, question: Question, parameters: Sequence[object]) -> RowStream:
-        await self._give_place_back()
+    def add_portal(self, name: str, portal: Portal, size_bytes: int) -> None:
+        """Store a portal with the current settings. Raises PgsqlError."""
+        portal.settings = self.settings.for_statement()
+        size_bytes += sum(len(name) + len(value) for name, value in portal.settings["settings"].items())
+        self.portals.put(name, portal, size_bytes)
+
+    async def _ask(self, question: Question, portal: Portal) -> RowStream:
+        access = await self._access()
+        session = msgspec.structs.replace(access.session, **(portal.settings or self.settings.for_statement()))
         try:
-            return RowStream(await self._questions.run(question.text, self._session(), parameters), self._budget)
+            answer = await self._questions.run(question.text, session, portal.parameters)
         except SqlError as error:
             raise pgsql_error(error, question.offset) from error
+        return RowStream(answer, self._row_memory, self, access.verify)
+
+    def _stream(self, batch: Any) -> RowStream:
+        return RowStream(answer_of(batch), self._row_memory, self, self._login.verify)
 
     async def _fetch(self, cursor: Portal, count: int | None, *, is_move: bool) -> Outcome:
-        await self.schema_of(cursor)
-        assert cursor.outcome is not None, "its question has begun"
-        rows = cursor.outcome.rows
+        if cursor.outcome is None and not isinstance(cursor.command, commands.Question):
+            raise PgsqlError(SqlState.NOT_SUPPORTED, "FETCH and MOVE require a cursor or portal that runs a query")
+        rows = (await self.start(cursor)).rows
         if not is_move or rows is None:
             return Outcome("FETCH", rows, count)
         passed = 0
@@ -184,7 +233,7 @@ class StatementRunner:
         return Outcome(f"MOVE {passed}")
 
     async def _change_transaction(self, command: commands.Begin | commands.End | commands.Savepoint) -> str:
-        """Begin or end a transaction: all there is to it is what clients are told, and the end of cursors."""
+        """Run a transaction command. Transactions affect only settings and cursors."""
         match command:
             case commands.Begin():
                 if self.transaction != IDLE:
@@ -195,29 +244,39 @@ class StatementRunner:
                 if self.transaction == IDLE:
                     self._warn(SqlState.NO_TRANSACTION, "there is no transaction in progress")
                 tag = "ROLLBACK" if is_rollback or self.transaction == FAILED else "COMMIT"
+                if tag == "ROLLBACK":
+                    self.settings.rollback()
+                else:
+                    self.settings.commit()
                 self.transaction = OPEN if begins and self.transaction != IDLE else IDLE
                 await self.close_portals()
                 return tag
-            case commands.Savepoint(tag):
+            case commands.Savepoint(tag, name):
                 if self.transaction == IDLE:
                     raise _needs_transaction(tag)
+                if tag == "SAVEPOINT":
+                    self.settings.savepoint(name)
+                elif tag == "RELEASE":
+                    self.settings.release(name)
+                else:
+                    self.settings.rollback_to(name)
                 self.transaction = OPEN
                 return tag
 
     async def _change_session(self, command: Command) -> str:
         match command:
-            case commands.Assignment(name, value, tag):
-                with_report = self.settings.reported()
-                if not self.settings.set(name, value):
-                    self._warn(SqlState.UNKNOWN_SETTING, f'"{name}" has no effect here')
-                self._report(with_report)
+            case commands.Assignment(name, value, tag, is_local):
+                if is_local and self.transaction == IDLE and not self.is_implicit_block:
+                    self._warn(SqlState.NO_TRANSACTION, "SET LOCAL can only be used in transaction blocks")
+                self._set(name, value, is_local)
                 return tag
             case commands.ResetAll(forgets):
-                with_report = self.settings.reported()
                 self.settings.reset()
-                self._report(with_report)
                 if not forgets:
                     return "RESET"
+                if self.transaction == IDLE:
+                    # Pools send the next client's statement right after it, and an error must not undo the reset.
+                    self.settings.commit()
                 self.forget_statements(None)
                 await self._close_cursor(None)
                 return "DISCARD ALL"
@@ -236,16 +295,19 @@ class StatementRunner:
         return None if value is None else [(value,)]
 
     def _columns(self, name: str) -> Sequence[str]:
-        return ("name", "setting", "description") if name == "all" else (name,)
+        if name == "all":
+            return ("name", "setting", "description")
+        return (canonical_name(name) if self.settings.get("dsdb.dialect") == "postgresql" else name,)
 
-    def _report(self, before: dict[str, str]) -> None:
-        """Tell the client what has changed of the settings that it follows."""
-        for name, value in self.settings.reported().items():
-            if before[name] != value:
-                self._notify(server.setting(name, value))
+    def _set(self, name: str, value: str | None, is_local: bool) -> str:
+        """Change a setting, and return its new value."""
+        if not self.settings.set(name, value, is_local=is_local):
+            self._warn(SqlState.UNKNOWN_SETTING, f'"{name}" has no effect here')
+        return self.settings.get(name) or ""
 
     def _warn(self, state: SqlState, message: str) -> None:
-        self._notify(server.notice(state, message))
+        if (self.settings.get("client_min_messages") or "").lower() != "error":
+            self._notify(server.notice(state, message))
 
     async def _close_cursor(self, name: str | None) -> None:
         if name is None:

@@ -31,7 +31,7 @@ def test_other_machines_have_to_use_tls_where_the_api_does() -> None:
         link.address, link.is_encrypted = address, encrypted
         auth: Any = Anybody()
         startup = {"user": "ann", "database": "postgres"}
-        return asyncio.run(log_in(link, startup, auth, MetaState(), needs_tls=needs_tls)).address
+        return asyncio.run(log_in(link, startup, auth, MetaState, needs_tls=needs_tls)).address
 
     for address, options in (
         ("127.0.0.1", {}),

@@ -11,16 +11,16 @@ STARTUP = {
     "user": "ann",
     "TimeZone": "Europe/Berlin",
     "client_encoding": "LATIN1",
-    "options": r"-c statement_timeout=5s --search-path=a\ b",
+    "options": r"-c statement_timeout=5s --search-path=a,\ B",
 }
 
 
 def test_what_a_client_asks_for_at_the_begin() -> None:
     settings = SessionSettings(STARTUP, "ann", is_admin=False)
-    reported = settings.reported()
+    reported = settings.take_reports()
     assert reported["TimeZone"] == settings.time_zone == "Europe/Berlin"
     assert (reported["client_encoding"], reported["session_authorization"]) == ("UTF8", "ann")
-    assert (reported["is_superuser"], settings.get("SEARCH_PATH")) == ("off", "a b")
+    assert (reported["is_superuser"], settings.get("SEARCH_PATH")) == ("off", "a, B")
     assert settings.statement_timeout_s == 5
 
 
@@ -32,7 +32,7 @@ def test_changes_are_undone() -> None:
     assert (settings.time_zone, settings.get("my.setting")) == ("Europe/Berlin", "1")
     settings.set("timezone", "UTC")
     settings.reset()
-    assert (settings.time_zone, settings.get("my.setting")) == ("Europe/Berlin", None)
+    assert (settings.time_zone, settings.get("my.setting")) == ("Europe/Berlin", "")
 
 
 @pytest.mark.parametrize(
@@ -42,7 +42,8 @@ def test_changes_are_undone() -> None:
         ("TimeZone", "GMT-02:00", "Etc/GMT-2"),
         ("timezone", "5", "Etc/GMT-5"),
         ("timezone", "<-03>3", "Etc/GMT+3"),
-        ("statement_timeout", "2min", "120000"),
+        ("statement_timeout", "120000", "2min"),
+        ("timezone", "+02:00", "Etc/GMT+2"),
         ("datestyle", "iso, dmy", "ISO, DMY"),
         ("client_encoding", "utf-8", "UTF8"),
         ("extra_float_digits", "3", "3"),
@@ -62,6 +63,15 @@ def test_values_are_shown_as_postgresql_shows_them(name: str, value: str, shown:
         ("datestyle", "german"),
         ("client_encoding", "latin1"),
         ("server_version", "9"),
+        ("search_path", "a b"),
+        ("search_path", "a,"),
+        ("extra_float_digits", "0"),
+        ("transform_null_equals", "on"),
+        ("integer_division", "true"),
+        ("role", "admin"),
+        ("dsdb.dialekt", "postgresql"),
+        ("statement_timeout", "9" * 20),
+        pytest.param("my.setting", "x" * 100_000, id="too large"),
     ],
 )
 def test_values_that_cannot_be_had(name: str, value: str) -> None:
@@ -74,12 +84,41 @@ def test_settings_of_duckdb_have_no_effect() -> None:
 
 
 def test_a_connection_overrides_the_configured_dialect() -> None:
-    assert SessionSettings({}, "", is_admin=True, dialect="postgresql").dialect == "postgresql"
+    assert SessionSettings({}, "", is_admin=True, dialect="postgresql").for_statement()["dialect"] == "postgresql"
     for startup in ({"options": "-c dsdb.dialect=PostgreSQL"}, {"dsdb.dialect": "postgresql"}):
         settings = SessionSettings(startup, "", is_admin=True)
         settings.set("dsdb.dialect", "duckdb")
-        changed = settings.dialect
+        changed = settings.for_statement()["dialect"]
         settings.reset()
-        assert (changed, settings.dialect) == ("duckdb", "postgresql")
+        assert (changed, settings.for_statement()["dialect"]) == ("duckdb", "postgresql")
     with pytest.raises(PgsqlError, match="invalid value"):
         settings.set("dsdb.dialect", "mysql")
+
+
+@pytest.mark.parametrize(
+    ("value", "path"),
+    [
+        ("public", ()),
+        ('"$user", Daily , "A ""b"", c",daily', ("ann", "daily", 'A "b", c')),
+        ("", ("pg_catalog",)),
+        ('""', ("pg_catalog",)),
+    ],
+)
+def test_search_path_is_parsed(value: str, path: tuple[str, ...]) -> None:
+    assert SessionSettings({"search_path": value}, "ann", is_admin=True).for_statement()["search_path"] == path
+
+
+def test_savepoints_are_limited_and_released() -> None:
+    settings = SessionSettings({}, "", is_admin=True)
+
+    def change(number: int) -> None:
+        settings.savepoint("a")
+        settings.set("my.setting", str(number).ljust(50_000))
+
+    for number in range(200):
+        change(number)
+        settings.release("a")
+    with pytest.raises(PgsqlError, match="savepoints of a transaction are limited"):
+        list(map(change, range(200)))
+    settings.rollback()
+    change(0)

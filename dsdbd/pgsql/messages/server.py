@@ -5,6 +5,8 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING
 
+from dsdbd.pgsql.messages.client import PROTOCOL
+
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
@@ -37,8 +39,9 @@ COPY_DONE = _message(b"c")
 
 
 def supported_protocol(options: Sequence[str]) -> bytes:
-    """Version 3.0 it is, and ``options`` of newer versions are not known."""
-    return _message(b"v", struct.pack(">II", 0, len(options)), *map(_text, options))
+    """Return NegotiateProtocolVersion: the server supports version 3.0 and none of the protocol ``options``."""
+    # The protocol documentation calls the field a minor version, but PostgreSQL sends, and libpq expects, both parts.
+    return _message(b"v", struct.pack(">II", PROTOCOL, len(options)), *map(_text, options))
 
 
 def setting(name: str, value: str) -> bytes:

@@ -26,18 +26,29 @@ class End(msgspec.Struct, frozen=True):
 
 
 class Savepoint(msgspec.Struct, frozen=True):
-    """Make a savepoint, release it, or go back to it, which is all the same here. ``tag``: for the answer."""
+    """Create, release or roll back to a savepoint. ``tag`` is SAVEPOINT, RELEASE or ROLLBACK."""
 
     tag: str
-    is_rollback: bool = False
+    name: str
 
 
 class Assignment(msgspec.Struct, frozen=True):
-    """Give a setting of the session a value. ``value``: None for that from its begin."""
+    """Change a setting, or reset it if ``value`` is None. ``is_local``: only until the transaction ends."""
 
     name: str
     value: str | None = None
     tag: str = "SET"
+    is_local: bool = False
+
+
+class SetConfig(msgspec.Struct, frozen=True):
+    """A SELECT whose last columns, called ``names``, are calls of ``set_config``.
+
+    ``question`` returns the other columns, followed by the three arguments of each call.
+    """
+
+    question: Question
+    names: tuple[str, ...]
 
 
 class ResetAll(msgspec.Struct, frozen=True):
@@ -107,6 +118,7 @@ Command = (
     | End
     | Savepoint
     | Assignment
+    | SetConfig
     | ResetAll
     | Show
     | Deallocate

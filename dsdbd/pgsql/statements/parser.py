@@ -5,10 +5,13 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
+from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
 from dsdbd.pgsql.statements import commands
 from dsdbd.pgsql.statements.commands import Command, Question
 from dsdbd.pgsql.statements.copy_statement import parse_copy
+from dsdbd.pgsql.statements.set_config import parse_set_config
 from dsdbd.pgsql.statements.tokens import END, TokenReader, divide
+from dsdbd.sql.catalog.names import quoted
 from dsdbd.sql.statements.tokens import Kind
 
 if TYPE_CHECKING:
@@ -20,6 +23,12 @@ _WRITES = re.compile(
 )
 _UNKNOWN = frozenset(("prepare", "execute", "notify", "call"))
 """Words of PostgreSQL that have no meaning here."""
+_MODES = (
+    *("isolation", "level", "serializable", "repeatable", "read", "committed", "uncommitted"),
+    *("write", "only", "not", "deferrable", ","),
+)
+_HOURS = re.compile(r"([+-]?\d{1,2})((?::00){1,2}| ?hours?)?", re.IGNORECASE)
+_MAX_COUNT_DIGITS = 19
 
 
 def parse(text: str) -> list[Command]:
@@ -45,6 +54,8 @@ def _statement(text: str, reader: TokenReader, end: int) -> Command:
             command = read(reader)
             reader.expect_end()
             return command
+        if word == "select" and "set_config" in text[start:end].lower():
+            return parse_set_config(reader, text, end) or Question(text[start:end], start)
         if word == "show":
             return _show(reader, Question(text[start:end], start))
         if word == "declare":
@@ -65,19 +76,15 @@ def _begin(reader: TokenReader) -> Command:
 
 def _skip_modes(reader: TokenReader) -> None:
     """Isolation levels and the like: every transaction reads what is there."""
-    while reader.takes("isolation", "level", "read", "write", "only", "committed", "uncommitted", "repeatable", ","):
+    while reader.takes(*_MODES):
         pass
-    if reader.takes("serializable", "not", "deferrable"):
-        _skip_modes(reader)
 
 
 def _end(*, is_rollback: bool) -> Callable[[TokenReader], Command]:
     def read(reader: TokenReader) -> Command:
         reader.takes("transaction", "work")
         if is_rollback and reader.takes("to"):
-            reader.takes("savepoint")
-            reader.name()
-            return commands.Savepoint("ROLLBACK", is_rollback=True)
+            return _savepoint("ROLLBACK")(reader)
         begins = False
         if reader.takes("and"):
             begins = not reader.takes("no")
@@ -90,58 +97,80 @@ def _end(*, is_rollback: bool) -> Callable[[TokenReader], Command]:
 def _savepoint(tag: str) -> Callable[[TokenReader], Command]:
     def read(reader: TokenReader) -> Command:
         if reader.takes("savepoint") and reader.next is END:
-            return commands.Savepoint(tag)  # one with the name "savepoint"
-        reader.name()
-        return commands.Savepoint(tag)
+            return commands.Savepoint(tag, "savepoint")
+        return commands.Savepoint(tag, reader.name())
 
     return read
 
 
 def _set(reader: TokenReader) -> Command:
-    is_local = reader.takes("local")
-    if not is_local and reader.takes("session") and reader.takes("characteristics"):
-        reader.expect("as")
-        reader.expect("transaction")
-        _skip_modes(reader)
-        return commands.Ignored("SET")
-    if reader.takes("transaction"):
-        _skip_modes(reader)
-        return commands.Ignored("SET")
-    if reader.takes("time"):
-        reader.expect("zone")
-        reader.takes("interval")
-        name = "timezone"
-    elif reader.takes("names"):
-        name = "client_encoding"
-    else:
+    name = _dotted(reader)
+    is_local = name == "local"
+    if name in ("local", "session") and not reader.sees("authorization"):
         name = _dotted(reader)
-        reader.expect("to", "=")
-    value = _value(reader)
-    if name == "timezone":
-        # SET TIME ZONE INTERVAL '+02:00' HOUR TO MINUTE
-        while reader.takes("hour", "to", "minute"):
-            pass
-    return commands.Assignment(name, value)
+    if name == "characteristics":
+        reader.expect("as")
+        name = _dotted(reader)
+    if name == "transaction":
+        _skip_modes(reader)
+        return commands.Ignored("SET")
+    name = _setting_name(reader, name)
+    if not reader.takes("to", "="):
+        if name not in ("timezone", "names", "schema", "role", "session_authorization"):
+            raise reader.unexpected()
+        name = {"names": "client_encoding", "schema": "search_path"}.get(name, name)
+    if reader.takes("default") or (name == "timezone" and reader.takes("local")):
+        value = None
+    elif name == "timezone" and reader.takes("interval"):
+        value = _interval_hours(reader)
+    else:
+        value = _value(reader, is_list_of_names=name == "search_path")
+    return commands.Assignment(name, value, is_local=is_local)
 
 
 def _dotted(reader: TokenReader) -> str:
-    name = reader.name().lower()
+    parts = [reader.name()]
     while reader.takes("."):
-        name += "." + reader.name().lower()
-    return name
+        parts.append(reader.name())
+    return ".".join(parts).lower()
 
 
-def _value(reader: TokenReader) -> str | None:
-    """The value of a setting, which may be a list; None for DEFAULT."""
-    if reader.takes("default"):
-        return None
+def _setting_name(reader: TokenReader, first: str) -> str:
+    """Return the name of the setting that starts with the word ``first``. Some names have several words."""
+    if first == "time" and reader.takes("zone"):
+        return "timezone"
+    if first == "session" and reader.takes("authorization"):
+        return "session_authorization"
+    if first == "transaction" and reader.takes("isolation"):
+        reader.takes("level")
+        return "transaction_isolation"
+    return first
+
+
+def _interval_hours(reader: TokenReader) -> str:
+    """Return the hours east of Greenwich in ``SET TIME ZONE INTERVAL '+02:00' HOUR TO MINUTE``."""
+    text = reader.string()
+    has_unit = reader.takes("hour")
+    if has_unit and reader.takes("to"):
+        reader.expect("minute")
+        has_unit = False
+    found = _HOURS.fullmatch(text)
+    if found is None or not (found[2] or has_unit):
+        message = f'invalid value for parameter "TimeZone": "{text}"'
+        raise PgsqlError(SqlState.BAD_PARAMETER, message, "Use whole hours, or a name such as Europe/Berlin.")
+    return found[1]
+
+
+def _value(reader: TokenReader, *, is_list_of_names: bool) -> str:
+    """Return the value of a setting, which may be a list."""
     parts: list[str] = []
     while True:
         sign = "-" if reader.takes("-") else ""
         reader.takes("+")
         if reader.next.kind is Kind.SYMBOL:
             raise reader.unexpected()
-        parts.append(sign + reader.take().value)
+        part = sign + reader.take().value
+        parts.append(quoted(part) if is_list_of_names else part)
         if not reader.takes(","):
             return ", ".join(parts)
 
@@ -149,32 +178,23 @@ def _value(reader: TokenReader) -> str | None:
 def _reset(reader: TokenReader) -> Command:
     if reader.takes("all"):
         return commands.ResetAll()
-    if reader.takes("time"):
-        reader.expect("zone")
-        return commands.Assignment("timezone", tag="RESET")
-    return commands.Assignment(_dotted(reader), tag="RESET")
+    return commands.Assignment(_setting_name(reader, _dotted(reader)), tag="RESET")
 
 
 def _show(reader: TokenReader, question: Question) -> Command:
     reader.take()
     if reader.next.kind not in (Kind.WORD, Kind.NAME):
         return question
-    name = _dotted(reader)
-    if name == "time" and reader.takes("zone"):
-        name = "timezone"
-    elif name == "transaction" and reader.takes("isolation"):
-        reader.takes("level")
-        name = "transaction_isolation"
-    elif name == "session" and reader.takes("authorization"):
-        name = "session_authorization"
+    name = _setting_name(reader, _dotted(reader))
     return commands.Show(name, question) if reader.next is END else question
 
 
 def _discard(reader: TokenReader) -> Command:
     if reader.takes("all"):
         return commands.ResetAll(forgets=True)
+    what = reader.next.value.removesuffix("orary").upper()
     reader.expect("plans", "sequences", "temp", "temporary")
-    return commands.Ignored("DISCARD")
+    return commands.Ignored(f"DISCARD {what}")
 
 
 def _deallocate(reader: TokenReader) -> Command:
@@ -210,7 +230,9 @@ def _fetch(*, is_move: bool) -> Callable[[TokenReader], Command]:
             reader.takes("forward")
             if reader.takes("all"):
                 count = None
-            elif reader.next.kind is Kind.NUMBER and reader.next.value.isdigit():
+            elif reader.next.kind is Kind.NUMBER and reader.next.value.isdecimal():
+                if len(reader.next.value) > _MAX_COUNT_DIGITS:
+                    raise reader.unexpected()
                 count = int(reader.take().value)
         reader.takes("from", "in")
         return commands.FetchRows(reader.name(), count, is_move)

@@ -4,8 +4,9 @@ psql, drivers and BI tools list databases, tables, columns and types with statem
 ``information_schema``. DuckDB reads most of their grammar, has a part of these relations, and cannot be given more::
 
     if is_catalog_statement(text):
-        translation = translate(text, database, user)
-        for name, table in relations(translation.relations, database, databases, tables, users).items():
+        view = session_view(session, policies, default_policy)
+        translation = translate(text, database, user, view)
+        for name, table in relations(translation.relations, database, databases, tables, users, view).items():
             connection.register(name, table)  # until the statement has run
         text = translation.text
 
@@ -16,5 +17,6 @@ can say something about; the others are empty. ``functions`` has an expression f
 from dsdbd.sql.catalog.contents import TableInfo
 from dsdbd.sql.catalog.relations import relations
 from dsdbd.sql.catalog.translation import Translation, is_catalog_statement, translate
+from dsdbd.sql.catalog.view import SessionView, session_view
 
-__all__ = ["TableInfo", "Translation", "is_catalog_statement", "relations", "translate"]
+__all__ = ["SessionView", "TableInfo", "Translation", "is_catalog_statement", "relations", "session_view", "translate"]

@@ -23,7 +23,9 @@ from dsdbd.sql.catalog.names import (
     whole_name,
     written_names,
 )
+from dsdbd.sql.catalog.settings import SETTINGS, milliseconds
 from dsdbd.sql.catalog.types import PostgresType, postgres_type, postgres_types
+from dsdbd.sql.catalog.view import SessionView
 
 _SCHEMA_OIDS = {PG_CATALOG: PG_CATALOG_OID, PUBLIC: 2200, INFORMATION_SCHEMA: 13_207}
 _UTF8 = 6
@@ -44,6 +46,7 @@ class Contents(msgspec.Struct, frozen=True):
     databases: Sequence[str]
     tables: Sequence[TableInfo]
     users: Sequence[str]
+    view: SessionView
 
     def schemas(self) -> dict[str, int]:
         """All schemas and their numbers."""
@@ -246,10 +249,31 @@ def _columns(contents: Contents) -> Columns:
     }
 
 
-def _table_places(contents: Contents) -> list[tuple[int, str, str]]:
-    """Number, schema and name of every relation."""
-    own = [(one.oid, one.schema, one.name) for one in definitions().values()]
-    return own + [(oid, one.schema, one.name) for oid, one in zip(contents.table_oids(), contents.tables, strict=True)]
+def _pg_settings(contents: Contents) -> Columns:
+    settings = contents.view.settings
+    timeout_ms = str(milliseconds(settings["statement_timeout"]))
+    return {
+        "name": list(SETTINGS),
+        "setting": [timeout_ms if name == "statement_timeout" else settings[name] for name in SETTINGS],
+        "unit": ["ms" if name == "statement_timeout" else None for name in SETTINGS],
+        "boot_val": list(SETTINGS.values()),
+        "reset_val": list(SETTINGS.values()),
+        "vartype": "string",
+        "context": "internal",
+        "source": ["default" if settings[name] == value else "session" for name, value in SETTINGS.items()],
+        "pending_restart": False,
+    }
+
+
+def _table_places(contents: Contents) -> list[tuple[int, str, str, bool]]:
+    """Return the number, schema and name of every relation, and whether its name alone finds it."""
+    places = [(one.oid, one.schema, one.name) for one in definitions().values()]
+    places += [(oid, one.schema, one.name) for oid, one in zip(contents.table_oids(), contents.tables, strict=True)]
+    ranks = {schema: rank for rank, schema in enumerate(contents.view.searched)}
+    first: dict[str, int] = {}
+    for oid, _, name in sorted((one for one in places if one[1] in ranks), key=lambda one: ranks[one[1]]):
+        first.setdefault(name, oid)
+    return [(oid, schema, name, first.get(name) == oid) for oid, schema, name in places]
 
 
 OF_SESSION: dict[str, Callable[[Contents], Columns]] = {
@@ -259,6 +283,7 @@ OF_SESSION: dict[str, Callable[[Contents], Columns]] = {
     "pg_database": _pg_database,
     "pg_namespace": _pg_namespace,
     "pg_roles": _pg_roles,
+    "pg_settings": _pg_settings,
     "pg_tables": _pg_tables,
     "pg_user": _pg_user,
     "columns": _columns,
@@ -269,11 +294,20 @@ OF_SESSION: dict[str, Callable[[Contents], Columns]] = {
     "dsdb_role_oids": lambda contents: lookup_columns(contents.roles().items()),
     "dsdb_schema_names": lambda contents: lookup_columns((oid, name) for name, oid in contents.schemas().items()),
     "dsdb_schema_oids": lambda contents: lookup_columns(contents.schemas().items()),
+    "dsdb_settings": lambda contents: lookup_columns(
+        (name.lower(), value) for name, value in contents.view.settings.items()
+    ),
     "dsdb_table_names": lambda contents: lookup_columns(
-        (oid, whole_name(schema, name)) for oid, schema, name in _table_places(contents)
+        (oid, whole_name(schema, name, is_visible=is_visible))
+        for oid, schema, name, is_visible in _table_places(contents)
     ),
     "dsdb_table_oids": lambda contents: lookup_columns(
-        (written, oid) for oid, schema, name in _table_places(contents) for written in written_names(schema, name)
+        (written, oid)
+        for oid, schema, name, is_visible in _table_places(contents)
+        for written in written_names(schema, name, is_visible=is_visible)
+    ),
+    "dsdb_visible_oids": lambda contents: lookup_columns(
+        (oid, is_visible) for oid, _, _, is_visible in _table_places(contents)
     ),
 }
 """Relations that differ between sessions, by their names."""
@@ -281,7 +315,7 @@ OF_SESSION: dict[str, Callable[[Contents], Columns]] = {
 OF_TABLES = frozenset(
     (
         *("pg_attribute", "pg_class", "pg_namespace", "pg_tables", "columns", "schemata", "tables"),
-        *("dsdb_schema_names", "dsdb_schema_oids", "dsdb_table_names", "dsdb_table_oids"),
+        *("dsdb_schema_names", "dsdb_schema_oids", "dsdb_table_names", "dsdb_table_oids", "dsdb_visible_oids"),
     )
 )
 """Those of them that tell something about the tables of the session."""

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, TypeAlias
 
 from dsdbd.sql.catalog.names import OWNER_OID
-from dsdbd.sql.catalog.settings import SETTINGS
 from dsdbd.sql.catalog.types import postgres_types, type_functions
 
 Columns: TypeAlias = Mapping[str, Any]
@@ -80,23 +79,12 @@ FIXED: dict[str, Callable[[], Columns]] = {
         "collencoding": -1,
     },
     "pg_proc": _pg_proc,
-    "pg_settings": lambda: {
-        "name": list(SETTINGS),
-        "setting": list(SETTINGS.values()),
-        "boot_val": list(SETTINGS.values()),
-        "reset_val": list(SETTINGS.values()),
-        "vartype": "string",
-        "context": "internal",
-        "source": "default",
-        "pending_restart": False,
-    },
     "pg_tablespace": lambda: {"oid": [TABLESPACE], "spcname": ["pg_default"], "spcowner": OWNER_OID},
     "pg_type": _pg_type,
     "dsdb_function_names": lambda: lookup_columns((oid, name) for name, oid in type_functions().items()),
     "dsdb_function_oids": lambda: lookup_columns(
         (written, oid) for name, oid in type_functions().items() for written in (name, f"pg_catalog.{name}")
     ),
-    "dsdb_settings": lambda: lookup_columns(SETTINGS.items()),
     "dsdb_type_names": lambda: lookup_columns([(0, "-"), *((one.oid, one.title) for one in postgres_types().values())]),
     "dsdb_type_oids": lambda: lookup_columns(
         (name, one.oid) for one in postgres_types().values() for name in {one.name, one.title, f"pg_catalog.{one.name}"}

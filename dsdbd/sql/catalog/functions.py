@@ -7,12 +7,11 @@ from __future__ import annotations
 
 import re
 
-from dsdbd.sql.catalog.names import FIRST_OID, KEYWORDS
+from dsdbd.sql.catalog.names import KEYWORDS
 from dsdbd.sql.catalog.settings import VERSION_TEXT
 
 NO_TEXT = "CAST(NULL AS VARCHAR)"
 NO_NUMBER = "CAST(NULL AS BIGINT)"
-_FIRST_INFORMATION_SCHEMA_OID = 13_207
 
 
 def lookup(relation: str, key: str) -> str:
@@ -31,14 +30,11 @@ def _each(names: str, expression: str) -> dict[str, str]:
 
 FUNCTIONS: dict[str, str] = {
     "version": f"'{VERSION_TEXT}'",
-    "current_setting": lookup("dsdb_settings", "{0}"),
-    "set_config": "{1}",
-    "current_schemas": "CASE WHEN {0} THEN ['pg_catalog', 'public'] ELSE ['public'] END",
     "format_type": f"CASE WHEN {{0}} IS NOT NULL THEN coalesce({lookup('dsdb_type_names', '{0}')}, '???') END",
     "pg_get_userbyid": lookup("dsdb_role_names", "{0}"),
     "to_regclass": lookup_oid("dsdb_table_oids", "{0}"),
     "to_regtype": lookup_oid("dsdb_type_oids", "{0}"),
-    "pg_table_is_visible": f"({{0}} < {_FIRST_INFORMATION_SCHEMA_OID} OR {{0}} >= {FIRST_OID} AND {{0}} % 2 = 0)",
+    "pg_table_is_visible": f"CAST({lookup('dsdb_visible_oids', '{0}')} AS BOOLEAN)",
     **_each(
         "pg_collation_is_visible pg_conversion_is_visible pg_function_is_visible pg_opclass_is_visible "
         "pg_operator_is_visible pg_opfamily_is_visible pg_statistics_obj_is_visible pg_ts_config_is_visible "
@@ -146,6 +142,12 @@ DEFINITIONS = (
     (
         "MACRO date_bin(length, moment, origin) AS "
         "time_bucket(CAST(length AS INTERVAL), moment, CAST(origin AS TIMESTAMPTZ))"
+    ),
+    (
+        "MACRO make_interval(years := 0, months := 0, weeks := 0, days := 0, hours := 0, mins := 0, secs := 0) AS "
+        "to_years(CAST(years AS INTEGER)) + to_months(CAST(months AS INTEGER)) + to_weeks(CAST(weeks AS INTEGER)) "
+        "+ to_days(CAST(days AS INTEGER)) + to_hours(CAST(hours AS INTEGER)) + to_minutes(CAST(mins AS INTEGER)) "
+        "+ to_microseconds(CAST(CAST(secs AS DOUBLE) * 1000000 AS BIGINT))"
     ),
     (
         "MACRO width_bucket(operand, low, high, buckets) AS CASE WHEN operand < low THEN 0 WHEN operand >= high "

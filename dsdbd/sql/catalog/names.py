@@ -7,8 +7,6 @@ import re
 from collections.abc import Iterable
 
 PUBLIC, PG_CATALOG, INFORMATION_SCHEMA = "public", "pg_catalog", "information_schema"
-_SEARCHED = (PUBLIC, PG_CATALOG)
-"""Schemas whose tables are found by their name alone."""
 OWNER = "dsdb"
 """The role that has all databases, schemas and tables; nobody logs in as it."""
 OWNER_OID = 10
@@ -43,23 +41,28 @@ def _in_quotes(name: str) -> str:
     return '"' + name.replace('"', '""') + '"'
 
 
-def whole_name(schema: str, name: str) -> str:
-    """The name of a table as PostgreSQL writes it: without the schema where that is not needed."""
-    return quoted(name) if schema in _SEARCHED else f"{quoted(schema)}.{quoted(name)}"
+def string_literal(text: str) -> str:
+    """Return a string as an SQL literal."""
+    return "'" + text.replace("'", "''") + "'"
 
 
-def written_names(schema: str, name: str) -> set[str]:
-    """All ways in which programs write the name of a table."""
+def whole_name(schema: str, name: str, *, is_visible: bool) -> str:
+    """Return the name of a table as PostgreSQL writes it: without the schema if the search path finds the table."""
+    return quoted(name) if is_visible else f"{quoted(schema)}.{quoted(name)}"
+
+
+def written_names(schema: str, name: str, *, is_visible: bool) -> set[str]:
+    """Return all ways in which clients write the name of a table."""
     names, schemas = {quoted(name), _in_quotes(name)}, {quoted(schema), _in_quotes(schema)}
     found = {f"{parent}.{child}" for parent in schemas for child in names}
-    return found | names if schema in _SEARCHED else found
+    return found | names if is_visible else found
 
 
 def object_oids(keys: Iterable[tuple[str, str, str]]) -> dict[tuple[str, str, str], int]:
     """A number for each (database, schema, name), the same on every node.
 
-    It comes from the key alone, unless another key had it first. Tables that are found without their schema get even
-    numbers and all others odd ones, so that ``pg_table_is_visible`` is an expression.
+    It comes from the key alone, unless another key had it first. The numbers must not change between
+    versions, because clients can look them up on one node and use them on another.
     """
     found: dict[tuple[str, str, str], int] = {}
     taken: set[int] = set()

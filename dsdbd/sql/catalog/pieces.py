@@ -76,7 +76,7 @@ class Pieces:
 
     def open(self, token: Token) -> None:
         """Append an opening bracket."""
-        word = self.last(1)[0].lower() if token.text == "(" else ""
+        word = self.last(1)[0].lower().strip('"') if token.text == "(" else ""
         self.brackets.append(Bracket(len(self._all), word if re.fullmatch(r"[a-z_]\w*", word) else "", []))
         self.write(token)
 
@@ -90,7 +90,7 @@ class Pieces:
         """Append a closing bracket; returns what it closes."""
         bracket = self.brackets.pop()
         start = bracket.place
-        is_subscript = token.text == "]" and re.search(r"[\w\")\]]$", self._all[start - 1].text if start else "")
+        is_subscript = token.text == "]" and start and re.match(r"[\w\")\]]", self._all[start - 1].text[-1:])
         if bracket.function or is_subscript:
             start = self._all[start - 1].start
         self.write(token, start=start)

@@ -11,8 +11,8 @@ import pyarrow as pa
 from dsdbd.sql.catalog.contents import OF_SESSION, Contents, TableInfo
 from dsdbd.sql.catalog.definitions import Column, definitions
 from dsdbd.sql.catalog.fixed import FIXED, Columns
-from dsdbd.sql.catalog.names import PUBLIC
 from dsdbd.sql.catalog.types import arrow_type
+from dsdbd.sql.catalog.view import DEFAULT_VIEW, SessionView
 
 _LOOKUP = (Column("lookup_key", "text", True), Column("lookup_value", "text", True))
 _MANY = (list, tuple, pa.Array)
@@ -21,15 +21,20 @@ _NUMBERS = frozenset(("int2", "int4", "int8", "oid", "regproc", "xid"))
 
 
 def relations(
-    names: Iterable[str], database: str, databases: Sequence[str], tables: Sequence[TableInfo], users: Sequence[str]
+    names: Iterable[str],
+    database: str,
+    databases: Sequence[str],
+    tables: Sequence[TableInfo],
+    users: Sequence[str],
+    view: SessionView = DEFAULT_VIEW,
 ) -> dict[str, Any]:
     """The relations of a ``Translation`` by the names under which DuckDB has to find them.
 
     ``tables``: those of ``database``. A measurement with the name of a relation is preferred where the statement does
     not say ``pg_catalog``.
     """
-    contents = Contents(database, databases, tables, users)
-    measurements = {table.name for table in tables if table.schema == PUBLIC}
+    contents = Contents(database, databases, tables, users, view)
+    measurements = {table.name for table in tables if table.schema in view.schemas}
     found = {}
     for written in names:
         schema, _, name = written.rpartition(".")

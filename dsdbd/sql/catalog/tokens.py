@@ -9,6 +9,7 @@ import msgspec
 from dsdbd.sql.statements.tokens import Kind, Unterminated, tokens
 
 _OPERATORS = frozenset("-+*/<>=~!@#%^&|`?")
+_MAX_OPERATOR_CHARS = 63
 _KINDS = {Kind.WORD: "name", Kind.NAME: "name", Kind.STRING: "string"}
 
 
@@ -55,4 +56,6 @@ def _are_one(first: Token, second: Token) -> bool:
     """Whether two symbols are one operator, such as ``::`` and ``!~``."""
     if second.space or first.kind != "other" or second.kind != "other":
         return False
-    return first.text == second.text == ":" or (first.text != "" and {*first.text, *second.text} <= _OPERATORS)
+    return first.text == second.text == ":" or (
+        0 < len(first.text) < _MAX_OPERATOR_CHARS and {*first.text, *second.text} <= _OPERATORS
+    )

@@ -8,25 +8,34 @@ import re
 import msgspec
 import re2
 
+from dsdbd.sql.catalog.arrays import rewrite_arrays
 from dsdbd.sql.catalog.contents import OF_TABLES
 from dsdbd.sql.catalog.definitions import column_types, definitions
 from dsdbd.sql.catalog.functions import FUNCTIONS, NAMES_OF, TYPES, call, formatted, lookup, lookup_oid
-from dsdbd.sql.catalog.names import INFORMATION_SCHEMA, KEYWORDS, PG_CATALOG, quoted
+from dsdbd.sql.catalog.names import INFORMATION_SCHEMA, KEYWORDS, PG_CATALOG, quoted, string_literal
 from dsdbd.sql.catalog.pieces import Pieces
+from dsdbd.sql.catalog.session_functions import SESSION_FUNCTIONS, session_call
 from dsdbd.sql.catalog.tokens import Token, tokens_of
+from dsdbd.sql.catalog.view import DEFAULT_VIEW, SessionView
 
 _SCHEMAS = (PG_CATALOG, INFORMATION_SCHEMA)
 _USER_WORDS = frozenset(("current_user", "session_user", "current_role"))
-_CALLS = "|".join(name for name in (*FUNCTIONS, "current_database") if not name.startswith("pg_"))
-_WORDS = "|".join((*NAMES_OF, *_USER_WORDS, INFORMATION_SCHEMA, "current_catalog"))
+_CALLS = "|".join(name for name in (*FUNCTIONS, *SESSION_FUNCTIONS) if not name.startswith("pg_"))
+_WORDS = "|".join((*NAMES_OF, *_USER_WORDS, INFORMATION_SCHEMA, "current_catalog", "current_schema"))
 _LISTS = {
     "databases": "SELECT datname AS name FROM pg_catalog.pg_database ORDER BY name",
     "schemas": "SELECT nspname AS name FROM pg_catalog.pg_namespace ORDER BY name",
-    "tables": "SELECT tablename AS name FROM pg_catalog.pg_tables WHERE schemaname = 'public' ORDER BY name",
+    "tables": (
+        "SELECT DISTINCT tablename AS name FROM pg_catalog.pg_tables "
+        "WHERE schemaname = ANY(current_schemas(false)) ORDER BY name"
+    ),
 }
 """Statements of DuckDB, which knows only the tables that another statement has named."""
-_SHOW = re.compile(rf"\s*SHOW\s+({'|'.join(_LISTS)})\s*;?\s*", re.IGNORECASE)
-_IS_CATALOG = re2.compile(rf"(?i)\b(?:pg_|(?:{_WORDS})\b|(?:{_CALLS})\s*\()|{_SHOW.pattern}")
+_SHOW = re.compile(rf"\s*SHOW\s+({'|'.join(_LISTS)})\s*(?:;\s*)?", re.IGNORECASE)
+_ARRAY_LITERAL = r"['$]\s*\{"
+_IS_CATALOG = re2.compile(
+    rf'(?i)\b(?:pg_|(?:{_WORDS})\b|(?:{_CALLS})"?\s*(?:\(|/\*|--))|{_SHOW.pattern}|{_ARRAY_LITERAL}'
+)
 """Every statement is searched for it, which takes the other library ten times as long."""
 _AFTER_COLUMNS = frozenset(
     (
@@ -55,17 +64,17 @@ def is_catalog_statement(text: str) -> bool:
     return _IS_CATALOG.search(text) is not None
 
 
-def translate(text: str, database: str, user: str) -> Translation:
-    """The statement as DuckDB can run it, for a client that uses ``database`` as ``user``."""
+def translate(text: str, database: str, user: str, view: SessionView = DEFAULT_VIEW) -> Translation:
+    """The statement as DuckDB can run it, for a client that uses ``database`` as ``user``. Raises SqlError."""
     if show := _SHOW.fullmatch(text):
         text = _LISTS[show[1].lower()]
-    return _Translator(text, database, user).run()
+    return _Translator(rewrite_arrays(text), database, user, view).run()
 
 
 class _Translator:
     """Goes through the tokens once, and changes what it has written when an expression ends."""
 
-    def __init__(self, text: str, database: str, user: str) -> None:
+    def __init__(self, text: str, database: str, user: str, view: SessionView) -> None:
         self._tokens = list(tokens_of(text))
         self._at = 0
         self._pieces = Pieces()
@@ -76,8 +85,12 @@ class _Translator:
         self._text = text
         self._has_postgres = False
         """Whether the statement has something that DuckDB alone would not understand."""
-        self._database = _text(database)
-        self._words = dict.fromkeys(_USER_WORDS, _text(user)) | {"current_catalog": self._database}
+        self._database = database
+        self._view = view
+        self._words = dict.fromkeys(_USER_WORDS, string_literal(user)) | {
+            "current_catalog": string_literal(database),
+            "current_schema": session_call("current_schema", [], database, view),
+        }
 
     def run(self) -> Translation:
         while self._at < len(self._tokens):
@@ -159,7 +172,7 @@ class _Translator:
         elif word in ("like", "ilike") and following.name not in ("any", "all"):
             self._pieces.write(token)
             self._pattern = len(self._pieces), len(self._pieces.brackets)
-        elif word in self._words and following.text != "(":
+        elif word in self._words and following.text != "(" and self._pieces.last(1)[0].lower() != "as":
             self._pieces.write(token)
             self._pieces.replace(self._pieces.operand, self._words[word], word)
             self._has_postgres = True
@@ -214,9 +227,10 @@ class _Translator:
     def _close(self, token: Token) -> None:
         pieces = self._pieces
         bracket = pieces.close(token)
-        self._has_postgres |= bracket.function in FUNCTIONS or bracket.function == "current_database"
-        if bracket.function == "current_database":
-            pieces.replace(pieces.operand, self._database)
+        self._has_postgres |= bracket.function in FUNCTIONS or bracket.function in SESSION_FUNCTIONS
+        if bracket.function in SESSION_FUNCTIONS:
+            text = session_call(bracket.function, pieces.arguments(bracket), self._database, self._view)
+            pieces.replace(pieces.operand, text)
         elif bracket.function == "format":
             pieces.replace(pieces.operand, formatted(pieces.arguments(bracket)))
         elif bracket.function in FUNCTIONS:
@@ -286,8 +300,6 @@ class _Translator:
         elif kind in ("text", "varchar", "name") and self._is_function(operand):
             text = self._looked_up("regproc", operand)
         else:
-            if kind != element and re.fullmatch(r"'\{.*\}'", operand, re.DOTALL):
-                operand = f"'[{operand[2:-2]}]'"
             text = f"{operand}::{TYPES.get(element, element)}{kind[len(element) :]}"
         self._pieces.replace(start, text, name)
 
@@ -305,7 +317,3 @@ class _Translator:
         if following == "oid":
             return f"coalesce({lookup_oid(oids, operand)}, TRY_CAST({operand} AS UINTEGER))"
         return lookup(names, operand)
-
-
-def _text(text: str) -> str:
-    return "'" + text.replace("'", "''") + "'"

@@ -52,7 +52,7 @@ def test_the_begin_of_a_session(node: Daemon, wire: Wire) -> None:
     wire.start(ENCRYPTION)
     assert wire.bytes(2) == b"NN"
     found = wire.begin(VERSION + 2, user="ann", database="d", TimeZone="Asia/Tokyo", **{"_pq_.option": "1"})
-    assert found[b"v"] == struct.pack(">II", 0, 1) + b"_pq_.option\0"
+    assert found[b"v"] == struct.pack(">II", VERSION, 1) + b"_pq_.option\0"
     assert found[b"S"] == b"TimeZone\0Asia/Tokyo\0"
     assert found[b"Z"] == b"I"
     with Wire(node) as other:
@@ -84,7 +84,7 @@ def test_transactions(wire: Wire) -> None:
     wire.begin(user="ann", database="d")
     for text, expected, status in (
         ("BEGIN; SELECT 1; SELECT 2", "CTDCTDCZ", b"T"),
-        ("BEGIN", "NCZ", b"T"),
+        ("BEGIN; SAVEPOINT a", "NCCZ", b"T"),
         ("SELECT 1; SELECT missing; SELECT 2", "TDCEZ", b"E"),
         ("SELECT 1", "EZ", b"E"),
         ("ROLLBACK TO a", "CZ", b"T"),

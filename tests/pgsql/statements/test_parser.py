@@ -23,6 +23,7 @@ from dsdbd.pgsql.statements.commands import (
     Refused,
     ResetAll,
     Savepoint,
+    SetConfig,
     Show,
 )
 from dsdbd.pgsql.values.copy import CopyFormat
@@ -47,14 +48,30 @@ CSV = CopyFormat("csv", ",", "")
         ("/* c */ commit", [End(is_rollback=False)]),
         ("abort and chain", [End(is_rollback=True, begins=True)]),
         ("rollback work", [End(is_rollback=True)]),
-        ('savepoint "a b"', [Savepoint("SAVEPOINT")]),
-        ("release a", [Savepoint("RELEASE")]),
-        ("rollback to savepoint a", [Savepoint("ROLLBACK", is_rollback=True)]),
+        ('savepoint "a b"', [Savepoint("SAVEPOINT", "a b")]),
+        ("release a", [Savepoint("RELEASE", "a")]),
+        ("rollback to savepoint a", [Savepoint("ROLLBACK", "a")]),
         ("set session timezone to 'UTC'", [Assignment("timezone", "UTC")]),
-        ("set time zone interval '+02:00' hour to minute", [Assignment("timezone", "+02:00")]),
+        ("set time zone interval '+02:00' hour to minute", [Assignment("timezone", "+02")]),
         ("set time zone -5", [Assignment("timezone", "-5")]),
-        ('set Search_Path = "$user", public', [Assignment("search_path", "$user, public")]),
-        ("set local statement_timeout to default", [Assignment("statement_timeout")]),
+        ('set Search_Path = "$user", public', [Assignment("search_path", '"$user", public')]),
+        ("set search_path to 'a, b', C, ''", [Assignment("search_path", '"a, b", c, ""')]),
+        ("set schema 'Daily'", [Assignment("search_path", '"Daily"')]),
+        ("set session authorization default", [Assignment("session_authorization")]),
+        ("set local session authorization ann", [Assignment("session_authorization", "ann", is_local=True)]),
+        ("set role none; reset role", [Assignment("role", "none"), Assignment("role", tag="RESET")]),
+        ("set session.id = 1; set time zone local", [Assignment("session.id", "1"), Assignment("timezone")]),
+        ("discard temporary", [Ignored("DISCARD TEMP")]),
+        (
+            "select 1, pg_catalog.set_config(lower('A'), $1, false) as b from t",
+            [
+                SetConfig(
+                    Question("select 1,  CAST(lower('A') AS text), CAST($1 AS text), CAST(false AS boolean) from t"),
+                    ("b",),
+                )
+            ],
+        ),
+        ("set local statement_timeout to default", [Assignment("statement_timeout", is_local=True)]),
         ("set names 'utf8'", [Assignment("client_encoding", "utf8")]),
         ("set session characteristics as transaction read write", [Ignored("SET")]),
         ("set my.setting = on", [Assignment("my.setting", "on")]),
@@ -154,6 +171,7 @@ def test_any_text_is_divided_or_refused(text: str) -> None:
 def test_long_texts_are_divided_in_a_moment() -> None:
     """Where each word was looked at, or a part read again for each of its words, this would take minutes."""
     assert len(parse("select " + "a, " * 300_000)) == 1
+    assert parse("begin " + "not " * 5_000) == [Begin()]
     for text in ("$a$ $b$ " * 100_000 + "$c$", "/* " * 300_000):
         with pytest.raises(PgsqlError):
             parse(text)

@@ -1,0 +1,87 @@
+"""Checks, for every statement, that the user of a session still exists and what the user may read."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
+from dsdbd.sql.answer import SqlSession
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.meta.state import MetaState, User
+
+
+class LoginExpired(PgsqlError):
+    """The login of a session is no longer valid. The connection is closed."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(SqlState.NOT_AUTHORIZED, f"terminating connection because {reason}", "Log in again.")
+
+
+class Login:
+    """The identity of a session. ``user`` is the account as it was at login, or None if no password was required."""
+
+    def __init__(
+        self, auth: Authorizer, state: Callable[[], MetaState], user: User | None, database: str, address: str
+    ) -> None:
+        self._auth = auth
+        self._state = state
+        self._user = user
+        self.user = None if user is None else user.name
+        self.database = database
+        self.address = address
+
+    def verify(self) -> None:
+        """Raise LoginExpired if the client could no longer log in with the credentials that it used."""
+        if not self._auth.enabled:
+            return
+        if self._user is None:
+            raise LoginExpired("authentication is now required")
+        current = self._state().users.get(self._user.name)
+        if current is None:
+            raise LoginExpired(f'user "{self.user}" was dropped')
+        # Hashes are salted, so this also detects a new user with the same name and password.
+        if current.hash != self._user.hash:
+            raise LoginExpired(f'user "{self.user}" was re-created or has a new password')
+
+    @property
+    def is_admin(self) -> bool:
+        """Whether the user is an administrator now."""
+        return self._auth.is_administrator(self.user)
+
+    def may_read(self, database: str) -> bool:
+        """Return whether the user may read a database now."""
+        return self._auth.may_read(self.user, database)
+
+
+class StatementAccess:
+    """Records the privileges that one statement uses, so that they can be checked again when it returns more rows."""
+
+    def __init__(self, login: Login) -> None:
+        login.verify()
+        self._login = login
+        self._databases: set[str] = set()
+        self.session = SqlSession(
+            may_read=self._may_read,
+            database=login.database,
+            user=login.user,
+            is_admin=login.is_admin,
+            address=login.address,
+        )
+
+    def _may_read(self, database: str) -> bool:
+        is_allowed = self._login.may_read(database)
+        if is_allowed:
+            self._databases.add(database)
+        return is_allowed
+
+    def verify(self) -> None:
+        """Raise PgsqlError if the user has lost a privilege that the statement used."""
+        login = self._login
+        login.verify()
+        if not login.is_admin and (self.session.is_admin or not all(map(login.may_read, list(self._databases)))):
+            message = f'privileges of user "{login.user}" were revoked after the statement started'
+            raise PgsqlError(SqlState.FORBIDDEN, message, "Run the statement again.")
