@@ -249,6 +249,13 @@ MAX_SQL_ROWS_HELD = 256 << 20
 """Rows of SQL statements that one node holds because their clients ask for something else before they take them."""
 MAX_SQL_SETTINGS_CHARS = 64 << 10
 """The settings of one PostgreSQL session. They accompany every statement, and custom settings can have any value."""
+MAX_SQL_ROW_BYTES = 64 << 20
+"""One row of an SQL result, which the daemon has to hold in memory while it encodes the row."""
+MAX_SQL_SPOOL_BYTES = 1 << 30
+"""Result rows that one node buffers on disk for paused clients, so that their statements can free their slots."""
+SQL_WORKER_BUFFER_BYTES = 128 << 20
+"""Memory that an SQL worker may use beyond its share of ``max-memory``, for Arrow batches that DuckDB does not
+count."""
 MAX_SQL_SESSION_BYTES = 8 << 20
 """Prepared statements of one session, and as much for parameters: client libraries keep some hundred statements."""
 

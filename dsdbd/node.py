@@ -219,6 +219,7 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
             async with asyncio.timeout(_STOP_TIMEOUT_S):
                 await _stop(services, network, inputs, pgsql, subscriptions, tasks)
                 await asyncio.to_thread(marks.renew)
+        sql.close()
         log.info("stopped")
 
 

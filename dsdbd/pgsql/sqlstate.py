@@ -62,6 +62,7 @@ class SqlState(StrEnum):
     OUT_OF_MEMORY = "53200"
     TOO_MANY_CONNECTIONS = "53300"
     TOO_LARGE = "54000"
+    TOO_COMPLEX = "54001"
     CANCELLED = "57014"
     STOPPING = "57P01"
     NOT_READY = "57P03"
@@ -96,6 +97,9 @@ _KINDS = {
     "Not implemented": SqlState.NOT_SUPPORTED,
     "Permission": SqlState.FORBIDDEN,
     "Out of Memory": SqlState.OUT_OF_MEMORY,
+    "Too Large": SqlState.TOO_LARGE,
+    "Too Deep": SqlState.TOO_COMPLEX,
+    "Crash": SqlState.UNAVAILABLE,
     "INTERRUPT": SqlState.CANCELLED,
     "INTERNAL": SqlState.INTERNAL,
 }

@@ -1,6 +1,7 @@
-"""SQL over the points of the cluster: DuckDB runs the statements and reads measurements through DSDB's own scan.
+"""SQL over the points of the cluster: DuckDB runs each statement in a worker process, and the daemon scans for it.
 
-A statement goes through ``engine.py``: it finds the tables that are named, checks the user's privileges, lends one of a
-few DuckDB instances and gives the rows as Arrow batches while the client reads them. Nothing here knows HTTP or
-PostgreSQL's protocol. DuckDB is loaded with the first statement, not with the daemon.
+``engine`` is the entry point, and ``execution`` is the daemon's side: privileges, scans and the worker processes.
+``worker`` is the program of a worker process; it uses ``statements``, ``tables`` and ``catalog``. ``protocol`` defines
+the messages between the two sides. The daemon neither loads DuckDB nor parses SQL. Nothing here depends on HTTP or on
+the PostgreSQL protocol.
 """

@@ -16,8 +16,8 @@ Dialect: TypeAlias = Literal["duckdb", "postgresql"]
 class SqlError(RequestError):
     """A statement that DuckDB refuses, or that fails while it runs.
 
-    ``kind``: DuckDB's word for it, such as ``Parser``, ``Binder``, ``Catalog`` or ``Conversion``. ``position``: the
-    character of the statement that it is about, from 1; 0 where it is unknown.
+    ``kind``: DuckDB's word for it, such as ``Parser``, ``Binder``, ``Catalog`` or ``Conversion``; or ``Crash``,
+    ``Too Large`` or ``Too Deep``. ``position``: the character that the error refers to, from 1; 0 if it is unknown.
     """
 
     code = "sql_error"
@@ -27,10 +27,14 @@ class SqlError(RequestError):
         self.kind = kind
         self.position = position
 
-    @property
-    def is_missing_table(self) -> bool:
-        """Whether the statement names a table that is not there."""
-        return self.kind == "Catalog" and self.message.startswith("Table with name ")
+
+def memory_limit_error(share_bytes: int) -> SqlError:
+    """Return the error for a statement that has exceeded its share of ``[sql] max-memory``."""
+    return SqlError(
+        f"the statement needs more than its share of [sql] max-memory ({share_bytes >> 20} MB); "
+        "read a shorter time range or fewer columns, or raise the limit",
+        "Out of Memory",
+    )
 
 
 class SqlSession(msgspec.Struct, frozen=True, kw_only=True):

@@ -1,208 +1,118 @@
-"""SqlEngine: runs the SQL statements of a node's clients."""
+"""SqlEngine: runs the SQL statements of a node's clients in worker processes."""
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
-import importlib
-import os
-import shutil
-import threading
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.query_watch import watched
 from dsdbd.errors import RequestError
-from dsdbd.limits import MAX_SHOWN_QUERY_CHARS
-from dsdbd.sql.answer import Description, SqlAnswer
-from dsdbd.sql.functions import FunctionsFile
+from dsdbd.limits import MAX_QUERY_CHARS, MAX_SHOWN_QUERY_CHARS
+from dsdbd.meta.state import lookups
+from dsdbd.sql import protocol
+from dsdbd.sql.answer import Description, SqlAnswer, SqlError
+from dsdbd.sql.execution.conversation import Conversation
+from dsdbd.sql.execution.execution import Execution
+from dsdbd.sql.execution.lookup import TableLookup
+from dsdbd.sql.execution.reads import Reads
+from dsdbd.sql.execution.spool import Spool
+from dsdbd.sql.execution.worker_pool import WorkerPool
+from dsdbd.sql.execution.worker_setup import temp_root
+from dsdbd.sql.parameter_codec import encode_value
 from dsdbd.sql.system_tables import SystemTables
-from dsdbd.system.free_space import space_of
-from dsdbd.system.memory import memory_bytes
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
-    from pathlib import Path
 
     from dsdbd.coordinator.services import Services
     from dsdbd.sql.answer import SqlSession
-    from dsdbd.sql.execution.execution import Execution
-    from dsdbd.sql.execution.instance import Instance, InstanceLimits
 
-_MEMORY_SHARE = 4
-_INTERRUPT_S = 0.1
+_THREADS_PER_SLOT = 4
+"""The thread of a cancelled statement may still be scanning when the next statement takes over the slot."""
 
 
 class SqlEngine:
-    """One per node. It has a few DuckDB instances, each for one statement at a time; further statements wait."""
+    """One per node. Each running statement has its own worker process; further statements wait."""
 
     def __init__(self, services: Services) -> None:
         self._node = node = services.node
         self._reader = services.reader
         self._queries = services.queries
         self._system = SystemTables(services)
-        self._functions = FunctionsFile()
-        most = node.config.sql.max_concurrent_queries
-        self._turns = asyncio.Semaphore(most)
-        self._threads = ThreadPoolExecutor(most, thread_name_prefix="dsdb-sql")
-        self.waiting = 0
-        """Statements that wait for an instance."""
-        self._endings: set[asyncio.Task[None]] = set()
-        self._idle: list[Instance] = []
-        self._count = 0
-        self._making = threading.Lock()
-        self._has_made = False
+        self._pool = WorkerPool(lambda: node.config)
+        self._spools: weakref.WeakSet[Spool] = weakref.WeakSet()
+        threads = node.config.sql.max_concurrent_queries * _THREADS_PER_SLOT
+        self._threads = ThreadPoolExecutor(threads, thread_name_prefix="dsdb-sql")
+
+    @property
+    def waiting(self) -> int:
+        """The number of statements that are waiting for a worker."""
+        return self._pool.waiting
 
     async def run(
         self, text: str, session: SqlSession, parameters: Sequence[object] | Mapping[str, object] = ()
     ) -> SqlAnswer:
-        """Run a statement; its rows are made while they are read.
+        """Run a statement; its rows are computed while they are read.
 
         Raises SqlError, QueryCancelled, Forbidden, NotFound, Unavailable.
         """
-        ending = contextlib.AsyncExitStack()
         try:
-            execution = await self._begin(text, session, ending)
-            schema = await self._in_thread(execution.start, text, parameters)
-        except BaseException:
-            await self._end(ending)
-            raise
-        return SqlAnswer(schema, self._batches(execution), lambda: self._end(ending))
+            command = protocol.Run(text, _client(session), encode_value(parameters))
+        except RecursionError as error:
+            raise SqlError("a parameter is nested too deeply", "Too Deep") from error
+        with contextlib.ExitStack() as stack:
+            execution = await self._begin(text, session, stack)
+            _, payload = await execution.start(command)
+            schema, first_batches = protocol.decode_rows(payload)
+            cleanup = stack.pop_all()
+
+        async def end() -> None:
+            cleanup.close()
+
+        return SqlAnswer(schema, _batches(first_batches, execution), end)
 
     async def describe(self, text: str, session: SqlSession) -> Description:
-        """The parameters and columns of a statement, which does not run. Raises as ``run`` does."""
-        ending = contextlib.AsyncExitStack()
-        try:
-            execution = await self._begin(text, session, ending)
-            found: Description = await self._in_thread(execution.describe, text)
-            return found
-        finally:
-            await self._end(ending)
+        """Return the parameter types and result columns of a statement without running it. Raises like ``run``."""
+        with contextlib.ExitStack() as stack:
+            execution = await self._begin(text, session, stack)
+            described, payload = await execution.start(protocol.Describe(text, _client(session)))
+        assert isinstance(described, protocol.Described), "the result of Describe"
+        return protocol.decode_description(described, payload)
 
-    async def _end(self, ending: contextlib.AsyncExitStack) -> None:
-        """End a statement, also when its client vanishes meanwhile: its instance would be lost for all others."""
-        work = asyncio.ensure_future(ending.aclose())
-        self._endings.add(work)
-        work.add_done_callback(self._endings.discard)
-        await asyncio.shield(work)
+    def close(self) -> None:
+        """Kill the worker processes."""
+        self._pool.close()
 
-    async def _batches(self, execution: Execution) -> AsyncGenerator[Any, None]:
-        while True:
-            batch = execution.take_ready()
-            if batch is None and not execution.is_finished:
-                batch = await self._in_thread(execution.next_batch)
-            if batch is None:
-                return
-            if batch.num_rows:
-                yield batch
-
-    async def _begin(self, text: str, session: SqlSession, ending: contextlib.AsyncExitStack) -> Execution:
-        """Wait for an instance; ``ending`` gives it back."""
-        if not self._node.config.sql.enabled:
+    async def _begin(self, text: str, session: SqlSession, stack: contextlib.ExitStack) -> Execution:
+        """Wait for a worker. Closing ``stack`` ends the statement."""
+        config = self._node.config
+        if not config.sql.enabled:
             raise RequestError("SQL is switched off on this node: [sql] enabled is false")
+        if len(text) > MAX_QUERY_CHARS:
+            raise SqlError(f"the statement is longer than the limit of {MAX_QUERY_CHARS} characters", "Too Large")
+        if session.database:
+            lookups.database(self._node.metadata.state, session.database)
         cancelled = Cancellation()
-        instances: list[Instance] = []
+        execution: Execution | None = None
 
         def stop(reason: str) -> None:
             cancelled.cancel(reason)
-            for instance in instances:
-                instance.interrupt()
+            if execution is not None:
+                execution.close()
 
-        ending.enter_context(self._tracked(text, session, cancelled, stop))
-        turn = asyncio.ensure_future(self._turns.acquire())
-        # Before the wait, because the client may leave at the moment in which it has its turn.
-        ending.callback(lambda: None if turn.cancelled() else self._turns.release())
-        self.waiting += 1
-        try:
-            await cancelled.guard(turn)
-        finally:
-            self.waiting -= 1
-        cancelled.check()
-        instance = self._take_idle(session.time_zone) or await self._make_instance(session.time_zone)
-        instances.append(instance)
-        from dsdbd.sql.execution.binding import Binder
-        from dsdbd.sql.execution.execution import Execution
-        from dsdbd.sql.execution.reads import Reads
-
+        stack.enter_context(self._tracked(text, session, cancelled, stop))
+        lease = await self._pool.acquire((session.user, session.dialect), cancelled)
         reads = Reads(self._reader.rows, cancelled, session.shards)
-        binder = Binder(self._node.metadata.state, session, reads, self._system)
-        execution = Execution(binder, reads, instance, session, cancelled)
-
-        async def give_back() -> None:
-            if execution.is_finished:
-                execution.end()
-                self._idle.append(instance)
-                return
-            stop("the client left")
-            ended = self._in_thread(execution.end)
-            while not (await asyncio.wait([ended], timeout=_INTERRUPT_S))[0]:
-                # Once more, because DuckDB forgets what comes just before it begins.
-                instance.interrupt()
-            ended.result()
-            if execution.is_instance_broken:
-                self._count -= 1
-                await self._in_thread(instance.close)
-            else:
-                self._idle.append(instance)
-
-        ending.push_async_callback(give_back)
+        lookup = TableLookup(self._node.metadata.state, session, reads, self._system)
+        spool = Spool(temp_root(config))
+        self._spools.add(spool)
+        conversation = Conversation(lease.worker, lookup, reads)
+        execution = Execution(lease, conversation, cancelled, self._threads, spool, self._spools)
+        stack.callback(execution.close)
         return execution
-
-    def _take_idle(self, time_zone: str) -> Instance | None:
-        known = (one for one in reversed(self._idle) if one.time_zone == time_zone)
-        found = next((one for one in known if one.functions.config is self._node.config), None)
-        if found is not None:
-            self._idle.remove(found)
-        return found
-
-    async def _make_instance(self, time_zone: str) -> Instance:
-        """A new instance, in place of another idle one where there are as many as there may be."""
-        others = self._idle.pop(0) if self._count >= self._node.config.sql.max_concurrent_queries else None
-        self._count += others is None
-        try:
-            made: Instance = await self._in_thread(self._replaced, others, time_zone)
-            return made
-        except BaseException:
-            self._count -= 1
-            raise
-
-    def _replaced(self, old: Instance | None, time_zone: str) -> Instance:
-        # Imported with the first statement: DuckDB and its parts of pyarrow take longer to load than a node to start.
-        importlib.import_module("dsdbd.sql.execution.execution")
-        from dsdbd.sql.execution.instance import Instance
-
-        if old is not None:
-            old.close()
-        with self._making:
-            if not self._has_made:
-                # Files that DuckDB had when the node was killed.
-                shutil.rmtree(self._temp_dir(), ignore_errors=True)
-                self._has_made = True
-        return Instance(self._limits(), time_zone, self._functions.functions(self._node.config))
-
-    def _temp_dir(self) -> Path:
-        """In the directory of the data, where the space is."""
-        config = self._node.config
-        return (config.data.dir if config.data.enabled else config.meta.dir) / ".sql-temp"
-
-    def _limits(self) -> InstanceLimits:
-        from dsdbd.sql.execution.instance import InstanceLimits
-
-        config = self._node.config.sql
-        together = min(config.max_memory_bytes, memory_bytes() // _MEMORY_SHARE)
-        temp_dir, most = self._temp_dir(), config.max_concurrent_queries
-        # Points need the disk, too.
-        temp_bytes = min(config.max_temp_size_bytes, space_of(temp_dir).free // 2)
-        return InstanceLimits(
-            memory_bytes=together // most,
-            threads=max((os.cpu_count() or 1) // 2, 1),
-            temp_dir=str(temp_dir) if temp_bytes else "",
-            temp_bytes=temp_bytes // most,
-        )
-
-    def _in_thread(self, function: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:
-        return asyncio.get_running_loop().run_in_executor(self._threads, function, *args)
 
     @contextlib.contextmanager
     def _tracked(
@@ -221,3 +131,20 @@ class SqlEngine:
         )
         with watched(self._node, self._queries, running, cancelled):
             yield
+
+
+def _client(session: SqlSession) -> protocol.Client:
+    return protocol.Client(
+        session.database, session.user, session.time_zone, session.search_path, session.dialect, dict(session.settings)
+    )
+
+
+async def _batches(batches: list[Any], execution: Execution) -> AsyncGenerator[Any, None]:
+    while True:
+        while batches:
+            if (batch := batches.pop(0)).num_rows:
+                yield batch
+        payload = await execution.next_payload()
+        if payload is None:
+            return
+        _, batches = protocol.decode_rows(payload)

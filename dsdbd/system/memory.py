@@ -45,3 +45,12 @@ def memory_bytes(control_group: Path = _CONTROL_GROUP, limits: Path = _LIMITS) -
         # Without a limit the file has the word "max".
         return min(total, int((limits / group / "memory.max").read_text()))
     return total
+
+
+def private_memory_bytes(pid: int) -> int:
+    """Return the resident memory of a process without mapped files, or 0 if the system does not report it."""
+    try:
+        _, resident, shared, *_ = Path(f"/proc/{pid}/statm").read_bytes().split()
+    except (OSError, ValueError):
+        return 0
+    return (int(resident) - int(shared)) * os.sysconf("SC_PAGE_SIZE")

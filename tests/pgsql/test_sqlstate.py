@@ -8,7 +8,7 @@ import pytest
 from dsdbd.errors import DSDBError, Forbidden, Overloaded, ReadOnly
 from dsdbd.pgsql.sqlstate import pgsql_error
 from dsdbd.query import QueryCancelled
-from dsdbd.sql.execution.duckdb_errors import to_sql_error
+from dsdbd.sql.worker.duckdb_errors import to_sql_error
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,1 @@
-"""Runs a statement: binding finds what it names, an instance of DuckDB runs it, reads give it the rows.
-
-All of it works in threads. Only ``Reads`` asks the event loop, for points of other nodes.
-"""
+"""The daemon's side of an SQL statement: it manages the worker processes, resolves table names and scans for them."""

@@ -1,231 +1,158 @@
-"""Execution: one statement on one DuckDB instance, from the names in it to its last row."""
+"""Execution: one statement on one worker. It enforces the memory limit and frees the slot of a paused client."""
 
 from __future__ import annotations
 
-import contextlib
-import functools
-import threading
-from collections import deque
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
+import asyncio
+from typing import TYPE_CHECKING, Any, TypeVar
 
-import duckdb
-import pyarrow as pa
 import structlog
 
 from dsdbd.errors import DSDBError
-from dsdbd.query import QueryCancelled
-from dsdbd.sql.answer import Description
-from dsdbd.sql.execution.advice import table_advice
-from dsdbd.sql.execution.duckdb_errors import to_sql_error
-from dsdbd.sql.execution.instance import View, quoted
-from dsdbd.sql.statements.names import name_edit
-from dsdbd.sql.statements.near_aggregates import column_names, near_aggregates
-from dsdbd.sql.statements.parameters import parameter_types, sample_value
-from dsdbd.sql.statements.statement import edited, written_place
-from dsdbd.sql.tables.aggregate_table import AggregateTable
-from dsdbd.sql.tables.table import MeasurementTable
+from dsdbd.limits import MAX_SQL_SPOOL_BYTES
+from dsdbd.sql import protocol
+from dsdbd.sql.answer import SqlError, memory_limit_error
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Collection
+    from concurrent.futures import Executor
 
     from dsdbd.coordinator.reads.cancellation import Cancellation
-    from dsdbd.sql.answer import SqlSession
-    from dsdbd.sql.execution.binding import Binder, BoundStatement
-    from dsdbd.sql.execution.instance import Instance
-    from dsdbd.sql.execution.reads import Reads
+    from dsdbd.sql.execution.conversation import Conversation
+    from dsdbd.sql.execution.spool import Spool
+    from dsdbd.sql.execution.worker_pool import Lease
 
 log = structlog.get_logger("sql")
-BATCH_ROWS = 65_536
-_SMALL_ROWS = 1_024
-
-_Args = ParamSpec("_Args")
 _Result = TypeVar("_Result")
-
-
-def _alone(
-    method: Callable[Concatenate[Execution, _Args], _Result],
-) -> Callable[Concatenate[Execution, _Args], _Result]:
-    """Let a method wait until another one that is so marked has ended."""
-
-    @functools.wraps(method)
-    def locked(self: Execution, /, *args: _Args.args, **kwargs: _Args.kwargs) -> _Result:
-        with self.lock:
-            return method(self, *args, **kwargs)
-
-    return locked
+_CHECK_INTERVAL_S = 0.02
+_SPOOL_AFTER_S = 1.0
+_CANCEL_AFTER_S = 5.0
+_PAUSED = (
+    "the statement was cancelled because its client stopped reading while other statements were waiting, and the "
+    "rest of "
+    "its result is too large to buffer; read the result without pauses, or raise [sql] max-concurrent-queries"
+)
 
 
 class Execution:
-    """Its methods block, for a worker thread; one that nobody waits for any more may still be at work at the next."""
+    """Use it on the event loop. ``spools`` contains the spools of all statements, which share one size limit."""
 
     def __init__(
-        self, binder: Binder, reads: Reads, instance: Instance, session: SqlSession, cancelled: Cancellation
+        self,
+        lease: Lease,
+        conversation: Conversation,
+        cancelled: Cancellation,
+        threads: Executor,
+        spool: Spool,
+        spools: Collection[Spool],
     ) -> None:
-        self.lock = threading.Lock()
-        self._binder = binder
-        self._reads = reads
-        self._instance = instance
-        self._session = session
+        self._lease = lease
+        self._conversation = conversation
         self._cancelled = cancelled
-        self._bound: BoundStatement | None = None
-        self._reader: Any = None
-        self._ahead: deque[Any] = deque()
-        self._names: list[str] | None = None
-        self.is_finished = False
-        """Whether the client has all rows, or those that are left are in memory."""
-        self.is_instance_broken = False
-        """Whether no other statement can run on the instance."""
+        self._threads = threads
+        self._spool = spool
+        self._spools = spools
+        self._loop = asyncio.get_running_loop()
+        self._work: asyncio.Future[Any] | None = None
+        """The call that is running in a thread. It may outlive the client."""
+        self._has_worker = True
+        self._failure: DSDBError | None = None
+        self._paused_since_s: float | None = None
+        self._timer = self._loop.call_later(_CHECK_INTERVAL_S, self._check)
 
-    @_alone
-    def start(self, text: str, parameters: Sequence[object] | Mapping[str, object]) -> Any:
-        """Begin to run a statement; returns the Arrow schema of its rows. Raises SqlError and what a read raises."""
+    async def start(self, command: protocol.Command) -> protocol.Frame:
+        """Send the statement and return the first part of its result. Raises DSDBError."""
+        frame = await self._wait(self._in_thread(self._conversation.start, command))
+        self._paused_since_s = self._loop.time()
+        return frame
+
+    async def next_payload(self) -> Any:
+        """Return the next rows as an Arrow IPC stream, or None after the last rows. Raises DSDBError."""
+        self._paused_since_s = None
+        if self._work is not None:
+            await self._wait(self._work)
+        if self._failure is not None:
+            raise self._failure
         self._cancelled.check()
-        bound = self._bind(text)
-        try:
-            schema = self._start_near(bound, parameters)
-            if schema is None:
-                schema = self._start(self._instance.run(bound.text, parameters, BATCH_ROWS))
-            return schema
-        except (duckdb.Error, OSError, ValueError) as error:
-            raise self._error(error) from error
-
-    def _bind(self, text: str) -> BoundStatement:
-        """Find what a statement names, and make its tables."""
-        instance, session = self._instance, self._session
-        bound = self._bound = self._binder.bind(text, instance)
-        instance.serve(session.user)
-        instance.source = self._reads
-        instance.use(session.database, bound.default_schema)
-        for name, relation in bound.relations.items():
-            instance.register(name, relation)
-        for place, rows in bound.system_tables:
-            view = View({name: name for name in rows.column_names}, rows)
-            instance.add_table(place.database, place.schema, place.name, view, rows)
-        for one in bound.tables:
-            place, names = one.place, {f"c{number}": column.name for number, column in enumerate(one.columns)}
-            table = MeasurementTable(instance.read_rows, instance.note_failure, one.measurement, one.columns)
-            instance.add_table(
-                place.database, place.schema, place.name, View(names, (one.measurement, one.columns)), table
-            )
-        return bound
-
-    def _start(self, reader: Any) -> Any:
-        self._reader = reader
-        self._ahead.clear()
-        # A small answer is complete with its first rows, so that nobody has to ask for more.
-        self._fetch()
-        if self._ahead and self._ahead[0].num_rows < _SMALL_ROWS:
-            self._fetch()
-        return self._reader.schema
-
-    def _fetch(self) -> None:
-        try:
-            self._ahead.append(self._reader.read_next_batch())
-        except StopIteration:
-            self.is_finished = True
-
-    def _start_near(self, bound: BoundStatement, parameters: Sequence[object] | Mapping[str, object]) -> Any:
-        """As ``start``, with aggregates that the owners of the shards compute; None where they cannot."""
-        tables = {one.name.start: one for one in bound.tables}
-        found = near_aggregates(
-            bound.statement.tree,
-            {at: one.schema.fields for at, one in tables.items()},
-            {at: one.tags for at, one in tables.items()},
-            is_utc=self._instance.time_zone == "UTC",
-        )
-        if not found:
+        if self._spool:
+            payload = await self._wait(self._in_thread(self._spool.pop))
+        elif self._has_worker:
+            _, payload = await self._wait(self._in_thread(self._conversation.next_result))
+        else:
             return None
-        edits = dict(bound.edits)
-        for wanted in found:
-            table = tables[wanted.table_start]
-            # DuckDB looks at every column once more for each condition.
-            columns = [column for column in table.columns if column.name.lower() in bound.statement.columns]
-            parts = AggregateTable(
-                self._instance.read_aggregates, self._instance.note_failure, table.measurement, columns, wanted
-            )
-            view = View(parts.names, (table.measurement, *columns, wanted.shape))
-            name = self._instance.add_parts(view, parts)
-            alias = "" if wanted.has_alias else f" AS {quoted(table.name.path[-1])}"
-            edits[table.name.start] = name_edit(bound.written.encode(), table.name, name + alias)
-            edits |= {edit.start: edit for edit in wanted.edits}
-        names = column_names(bound.statement.tree) or self._instance.column_names(bound.text, parameters)
+        self._paused_since_s = self._loop.time()
+        return payload
+
+    def close(self) -> None:
+        """Free the slot immediately, and everything else as soon as no thread uses it."""
+        if self._has_worker or self._spool:
+            self._cancelled.cancel("the client left")
+        self._free_worker()
+        if self._work is None:
+            self._spool.close()
+        else:
+            self._work.add_done_callback(lambda _: self._spool.close())
+
+    def _in_thread(self, function: Callable[..., _Result], *arguments: Any) -> asyncio.Future[_Result]:
+        work = self._work = self._loop.run_in_executor(self._threads, function, *arguments)
+        work.add_done_callback(self._finish_work)
+        return work
+
+    def _finish_work(self, work: asyncio.Future[Any]) -> None:
+        self._work = None
+        error = work.exception()
+        if error is not None and not self._cancelled():
+            if isinstance(error, SqlError) and error.kind == "Crash":
+                log.warning("SQL worker terminated", error=error.message)
+            self._failure = error if isinstance(error, DSDBError) else DSDBError(f"the result was lost: {error}")
+        if error is not None or self._conversation.is_complete:
+            self._free_worker()
+
+    async def _wait(self, work: asyncio.Future[_Result]) -> _Result:
+        """Wait for a thread. Cancellation ends the wait, but not the thread."""
         try:
-            near = edited(bound.written, list(edits.values()))
-            schema = self._start(self._instance.run_small(near, parameters, BATCH_ROWS))
-        except (duckdb.Error, OSError, ValueError):
-            # Also for a failed read, which the scan repeats with other owners.
-            if self._cancelled():
-                raise
-            self._reads.failure = None
-            return None
-        self._names = names
-        return pa.schema([field.with_name(name) for field, name in zip(schema, names, strict=True)])
+            return await self._cancelled.guard(asyncio.shield(work))
+        except (DSDBError, OSError):
+            if self._failure is not None:
+                raise self._failure from None
+            self._cancelled.check()
+            raise
 
-    @_alone
-    def describe(self, text: str) -> Description:
-        """The parameters and columns of a statement, which does not run. Raises SqlError."""
-        bound = self._bind(text)
-        columns = {column.name: column.type for relation in bound.relations.values() for column in relation.schema}
-        columns |= {column.name.lower(): column.value_type for one in bound.tables for column in one.columns}
-        types = parameter_types(bound.statement.tree, columns)
-        samples = {name: sample_value(kind) for name, kind in types.items()}
-        try:
-            schema = self._instance.describe(bound.text, samples)
-        except duckdb.Error as error:
-            raise self._error(error) from error
-        self.is_finished = True
-        return Description(tuple(types.values()), schema)
+    def _free_worker(self) -> None:
+        if not self._has_worker:
+            return
+        self._has_worker = False
+        self._timer.cancel()
+        if self._work is not None:
+            self._work.add_done_callback(lambda _: self._conversation.close())
+            self._lease.discard(self._work)
+            return
+        self._conversation.close()
+        if self._conversation.is_complete:
+            self._lease.release()
+        else:
+            self._lease.discard(None)
 
-    def take_ready(self) -> Any:
-        """The next rows if they are in memory, else None; this alone may be called on the event loop."""
-        return self._named(self._ahead.popleft()) if self._ahead else None
+    def _check(self) -> None:
+        self._timer = self._loop.call_later(_CHECK_INTERVAL_S, self._check)
+        worker = self._lease.worker
+        if worker.exceeds_memory_limit():
+            self._failure = memory_limit_error(worker.setup.limits.memory_bytes)
+            self._cancelled.cancel(self._failure.message)
+            self.close()
+        elif self._paused_since_s is not None and self._work is None and self._lease.others_wait:
+            paused_s = self._loop.time() - self._paused_since_s
+            room_bytes = min(MAX_SQL_SPOOL_BYTES, worker.setup.limits.temp_bytes)
+            room_bytes -= sum(spool.size_bytes for spool in self._spools)
+            if paused_s > _SPOOL_AFTER_S and room_bytes > 0:
+                _ = self._in_thread(self._fill_spool, room_bytes)
+            elif paused_s > _CANCEL_AFTER_S:
+                self._cancelled.cancel(_PAUSED)
+                self.close()
 
-    @_alone
-    def next_batch(self) -> Any:
-        """The next rows; None after the last. Raises as ``start`` does."""
-        try:
-            if not self._ahead and not self.is_finished:
-                self._fetch()
-        except (duckdb.Error, OSError, ValueError) as error:
-            raise self._error(error) from error
-        return self.take_ready()
-
-    def _named(self, batch: Any) -> Any:
-        return batch if self._names is None else batch.rename_columns(self._names)
-
-    def _error(self, error: Exception) -> BaseException:
-        """What happened: a failed read and a cancellation come back from DuckDB as errors of its own."""
-        self.is_instance_broken = isinstance(error, duckdb.FatalException | duckdb.InternalException)
-        failure = self._reads.failure
-        if isinstance(failure, DSDBError):
-            return failure
-        if self._cancelled():
-            return QueryCancelled(self._cancelled.reason)
-        if failure is not None:
-            log.error("internal error in a statement", exc_info=failure)
-            return DSDBError("internal error; the daemon's log has the details")
-        bound = self._bound
-        assert bound is not None, "only a statement that is bound can fail so"
-        told = to_sql_error(str(error), bound.text)
-        if told.is_missing_table and not self._session.database:
-            told.args = (f'{told.message} No database is chosen: choose one, or write "database"."public"."table"',)
-        elif told.is_missing_table:
-            with contextlib.suppress(DSDBError):  # the error is known, and a node may be away
-                name = told.message.removeprefix("Table with name ").partition(" does not exist")[0]
-                told.args = (f"{told.message}\n{table_advice(name, self._binder.table_names())}",)
-        if (problem := self._instance.functions.problem) and "Function with name" in told.message:
-            told.args = (f"{told.message}\nThere is a mistake in [sql] functions-file = {problem}",)
-        if told.position:
-            edits, is_translated = list(bound.edits.values()), bound.written != bound.asked
-            told.position = 0 if is_translated else written_place(bound.written, edits, told.position)
-        return told
-
-    @_alone
-    def end(self) -> None:
-        """Free what the statement holds."""
-        if self._reader is not None:
-            self._reader.close()
-            self._reader = None
-        self._instance.source = None
-        for name in () if self._bound is None else self._bound.relations:
-            self._instance.unregister(name)
+    def _fill_spool(self, room_bytes: int) -> None:
+        """Move rows from the worker to the spool until the client resumes. Runs in a thread."""
+        goal_bytes = self._spool.size_bytes + min(room_bytes, 8 * protocol.CHUNK_BYTES)
+        while self._paused_since_s is not None and self._spool.size_bytes < goal_bytes:
+            self._spool.append(self._conversation.next_result()[1])
+            if self._conversation.is_complete:
+                return

@@ -1,4 +1,4 @@
-"""Reads: what DuckDB reads of measurements for one statement, in threads of its own."""
+"""Reads: the schemas, rows and aggregates that the daemon reads for one SQL statement."""
 
 from __future__ import annotations
 
@@ -8,33 +8,25 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from dsdbd.errors import Forbidden
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Coroutine, Iterator, Sequence
+    from collections.abc import Collection, Coroutine, Generator, Iterator, Sequence
 
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.row_reader import RowReader
     from dsdbd.model.scan import Extent
     from dsdbd.query import MeasurementSchema, PartialResult, SelectPlan
-    from dsdbd.sql.statements.newest_rows import EdgeRows
-    from dsdbd.sql.tables.dataset import Measurement
 
 _Result = TypeVar("_Result")
 
 
 class Reads:
-    """The reads of one statement. Every method blocks, for a worker thread; make it on the event loop.
-
-    ``extents``: of the measurements that the statement may read. ``edge``: the rows that suffice of its only one.
-    ``failure``: why a read failed, which DuckDB tells in words of its own.
-    """
+    """The reads of one statement. Create it on the event loop; its methods block, so call them from a thread."""
 
     def __init__(self, rows: RowReader, cancelled: Cancellation, shards: Collection[int]) -> None:
         self._rows = rows
         self._cancelled = cancelled
         self._shards = shards
         self._loop = asyncio.get_running_loop()
-        self.extents: dict[Measurement, Sequence[Extent]] = {}
-        self.edge: EdgeRows | None = None
-        self.failure: Exception | None = None
+        self._extents: dict[tuple[str, str, str], Sequence[Extent]] = {}
 
     def wait(self, work: Coroutine[Any, Any, _Result]) -> _Result:
         """The result of work on the event loop."""
@@ -49,34 +41,32 @@ class Reads:
             found = self.wait(self._rows.schemas(database, policy, names, patterns, self._cancelled))
         return found
 
-    def read(self, measurement: Measurement, plan: SelectPlan) -> Iterator[Any]:
-        """The rows of a plan, for a scan of DuckDB."""
-        self._check_named(measurement)
-        if self.edge is not None:
-            plan = self.edge.limit(plan)
-        local = self._rows.read_locally(plan, self._cancelled, self._shards)
-        if local is not None:
-            yield from local
-        else:
-            yield from self._read_remotely(measurement, plan)
+    def allow(self, database: str, policy: str, name: str, extents: Sequence[Extent]) -> None:
+        """Allow scans of a measurement for which the user's privileges have been checked."""
+        self._extents[database, policy, name] = extents
 
-    def aggregate(self, measurement: Measurement, plan: SelectPlan) -> PartialResult:
-        """The partial result of a plan, for a table of aggregates."""
-        self._check_named(measurement)
+    def read(self, plan: SelectPlan) -> Generator[Any, None, None]:
+        """Yield the rows of a plan as record batches."""
+        extents = self._check_allowed(plan)
+        local = self._rows.read_locally(plan, self._cancelled, self._shards)
+        yield from self._read_remotely(plan, extents) if local is None else local
+
+    def aggregate(self, plan: SelectPlan) -> PartialResult:
+        """Return the partial result of a plan with aggregates."""
+        self._check_allowed(plan)
         found = self._rows.aggregate_locally(plan, self._cancelled, self._shards)
         return self.wait(self._rows.aggregate(plan, self._cancelled, self._shards)) if found is None else found
 
-    def note_failure(self, error: Exception) -> None:
-        """Record why a scan failed. The first failure is kept, because it stops the other scans."""
-        self.failure = self.failure or error
+    def _check_allowed(self, plan: SelectPlan) -> Sequence[Extent]:
+        """Return the extents of the plan's only measurement. A plan from a worker is not trusted."""
+        names = [(source.database, source.policy, one.name) for source in plan.sources for one in source.measurements]
+        if len(plan.sources) != 1 or len(names) != 1 or names[0] not in self._extents:
+            raise Forbidden("the statement reads a measurement that it does not reference")
+        return self._extents[names[0]]
 
-    def _check_named(self, measurement: Measurement) -> None:
-        if measurement not in self.extents:
-            raise Forbidden(f'the statement reads "{measurement.name}" without naming it')
-
-    def _read_remotely(self, measurement: Measurement, plan: SelectPlan) -> Iterator[Any]:
+    def _read_remotely(self, plan: SelectPlan, extents: Sequence[Extent]) -> Iterator[Any]:
         """The next slice is read while DuckDB works on the last one."""
-        slices = self._rows.read(plan, self.extents[measurement], self._cancelled, self._shards)
+        slices = self._rows.read(plan, extents, self._cancelled, self._shards)
 
         async def next_slice() -> list[Any] | None:
             return await anext(slices, None)

@@ -9,7 +9,7 @@ import msgspec
 
 
 class TableName(msgspec.Struct, frozen=True):
-    """A table that a statement reads: the parts of its name, and the byte of the text where it begins."""
+    """A reference to a table or a column: the parts of its name, and its byte offset in the statement."""
 
     path: tuple[str, ...]
     start: int
@@ -24,24 +24,69 @@ class Edit(msgspec.Struct, frozen=True):
 
 
 class Statement(msgspec.Struct, frozen=True):
-    """``columns``: the last part of each column's name, in lower case. ``tree``: DuckDB's JSON of the statement."""
+    """A parsed query.
+
+    ``tables`` excludes references to common table expressions. ``columns`` has the last part of each column reference
+    in lowercase, and ``functions`` the names of the called functions. ``tree`` is DuckDB's JSON of the statement.
+    """
 
     tables: tuple[TableName, ...]
     columns: frozenset[str]
+    functions: frozenset[str]
+    qualified_columns: tuple[TableName, ...]
+    """The column references with more than two parts."""
     tree: Any
 
 
 def read_statement(tree: object) -> Statement:
-    """What a statement names, from DuckDB's JSON of it."""
-    tables: list[TableName] = []
+    """Return what a statement references, given DuckDB's JSON of it."""
     columns: set[str] = set()
+    functions: set[str] = set()
+    qualified: list[TableName] = []
     for node in nodes(tree):
         match node:
-            case {"type": "BASE_TABLE", "qualified_name": {"path": [*path]}, "query_location": int(at)}:
-                tables.append(TableName(tuple(path), at))
-            case {"class": "COLUMN_REF", "column_names": [*_, str(name)]}:
-                columns.add(name.lower())
-    return Statement(tuple(tables), frozenset(columns), tree)
+            case {"class": "COLUMN_REF", "column_names": [*path], "query_location": int(at)}:
+                columns.add(path[-1].lower())
+                if len(path) > 2:
+                    qualified.append(TableName(tuple(path), at))
+            case {"function_name": str(name)}:
+                functions.add(name.lower())
+    tables = tuple(sorted(_tables(tree), key=lambda table: table.start))
+    return Statement(tables, frozenset(columns), frozenset(functions), tuple(qualified), tree)
+
+
+def _tables(tree: object) -> Iterator[TableName]:
+    """Yield the table references that are not in the scope of a common table expression with the same name."""
+    left: list[tuple[object, frozenset[tuple[str, ...]]]] = [(tree, frozenset())]
+    while left:
+        node, scope = left.pop()
+        if isinstance(node, list):
+            left += ((one, scope) for one in node)
+        if not isinstance(node, dict):
+            continue
+        if node.get("type") == "BASE_TABLE":
+            path = tuple(node["qualified_name"]["path"])
+            if tuple(map(folded, path)) not in scope:
+                yield TableName(path, node["query_location"])
+        for cte in node.get("cte_map", {}).get("map", ()):
+            left.append((cte["value"], scope))
+            scope |= {(folded(cte["key"]),)}
+        for key, value in node.items():
+            if key == "right" and node.get("type") == "RECURSIVE_CTE_NODE":
+                name = folded(node["cte_name"])
+                left.append((value, scope | {(name,), ("recurring", name)}))
+            elif key != "cte_map" and isinstance(value, dict | list):
+                left.append((value, scope))
+
+
+def folded(name: str) -> str:
+    """Return a name as DuckDB compares it: only the case of ASCII letters is ignored."""
+    return name.lower() if name.isascii() else name.encode().lower().decode()
+
+
+def quoted(name: str) -> str:
+    """Return a name as a quoted identifier."""
+    return '"' + name.replace('"', '""') + '"'
 
 
 def nodes(tree: object) -> Iterator[dict[str, Any]]:
@@ -58,10 +103,11 @@ def nodes(tree: object) -> Iterator[dict[str, Any]]:
 
 def edited(text: str, edits: Sequence[Edit]) -> str:
     """The statement with other text in some places, which do not overlap."""
-    data = text.encode()
-    for edit in sorted(edits, key=lambda one: one.start, reverse=True):
-        data = data[: edit.start] + edit.text.encode() + data[edit.start + edit.length :]
-    return data.decode()
+    data, parts, position = text.encode(), [], 0
+    for edit in sorted(edits, key=lambda one: one.start):
+        parts += [data[position : edit.start], edit.text.encode()]
+        position = edit.start + edit.length
+    return b"".join([*parts, data[position:]]).decode()
 
 
 def written_place(text: str, edits: Sequence[Edit], position: int) -> int:

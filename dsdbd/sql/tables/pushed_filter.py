@@ -25,7 +25,7 @@ _TOKEN = re.compile(r"^(call|field_ref|literal|options|end): '([^']*)'$")
 
 
 class TableColumn(msgspec.Struct, frozen=True):
-    """A column of a table by its role: ``time``, ``time_ns``, ``tag`` or ``field``.
+    """A column of a table by its role: ``time``, ``time_ns``, ``tag``, ``field``, or ``typed`` for one type of a field.
 
     ``key``: of a tag or field. ``type``: the Arrow type of a field.
     """

@@ -2,33 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any, Protocol, TypeAlias
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from typing import Any, TypeAlias
 
 import msgspec
 import pyarrow as pa
 
 from dsdbd.model.columns import ARROW_TYPES
-from dsdbd.query import PartialResult
+from dsdbd.model.field_type import TYPES, FieldType
 from dsdbd.query.logical_plan import Ref, SelectPlan
 from dsdbd.query.schema import MeasurementSchema
+from dsdbd.sql.statements.statement import folded
 from dsdbd.sql.tables.dataset import TIMESTAMP, Measurement, ScannedDataset, scan_plan
 from dsdbd.sql.tables.pushed_filter import MICROSECOND_NS, TableColumn, scan_filter
 
 _TAG = pa.dictionary(pa.int32(), pa.string())
-
-
-class RowSource(Protocol):
-    """Reads the rows of a plan for the statement that runs."""
-
-    def note_failure(self, error: Exception) -> None:
-        """Record why a scan failed."""
-
-    def read(self, measurement: Measurement, plan: SelectPlan) -> Iterator[Any]:
-        """Record batches as of ``query.RowBatches``. Blocks; raises what a read raises."""
-
-    def aggregate(self, measurement: Measurement, plan: SelectPlan) -> PartialResult:
-        """The partial result of all shards. Blocks; raises what a read raises."""
 
 
 ReadRows: TypeAlias = Callable[[Measurement, SelectPlan], Iterator[Any]]
@@ -43,29 +31,80 @@ class Column(msgspec.Struct, frozen=True):
     ref: Ref | None
 
     @property
+    def stored_name(self) -> str:
+        """The name before it was numbered."""
+        if self.ref is None:
+            return self.role.role
+        return f"{self.ref.name}::{self.ref.type}" if self.role.role == "typed" else self.ref.name
+
+    @property
     def value_type(self) -> Any:
         """The Arrow type of a single value."""
         return pa.string() if self.type == _TAG else self.type
 
 
-def columns_of(schema: MeasurementSchema, *, with_nanoseconds: bool) -> tuple[Column, ...]:
-    """The columns of a measurement: time, tags, fields. Names that differ by case alone are numbered."""
+def columns_of(
+    schema: MeasurementSchema, wanted: Collection[str] = (), renamed: Mapping[str, str] | None = None
+) -> tuple[Column, ...]:
+    """Return the columns of a measurement: time, tags, fields. Names that differ only in case are numbered.
+
+    ``wanted`` has the lowercase column names of the statement; some columns only exist if they are referenced.
+    ``renamed`` has the identifiers that have been replaced in the statement, which the columns have to follow.
+    """
     fields, tags = schema.fields, sorted(schema.tags - schema.fields.keys())
     found = [Column("time", TableColumn("time"), TIMESTAMP, None)]
     found += [Column(key, TableColumn("tag", key), _TAG, Ref(key, "tag")) for key in tags]
     for key, kind in sorted(fields.items()):
         found.append(Column(key, TableColumn("field", key, ARROW_TYPES[kind]), ARROW_TYPES[kind], Ref(key, kind.value)))
-    if with_nanoseconds:
+    if schema.mixed_fields or any("::" in name for name in wanted):
+        found += _typed_columns(schema, wanted)
+    if "time_ns" in wanted:
         found.append(Column("time_ns", TableColumn("time_ns"), pa.int64(), None))
+    return _numbered(found, renamed or {})
+
+
+def _typed_columns(schema: MeasurementSchema, wanted: Collection[str]) -> Iterator[Column]:
+    """Yield a column such as ``v::string`` for the values of a field that do not convert to the field's main type."""
+    for key, main in sorted(schema.fields.items()):
+        for kind in TYPES:
+            name = f"{key}::{kind.value}"
+            is_other = kind in schema.mixed_fields.get(key, ()) and kind not in (main, FieldType.INTEGER)
+            if is_other or name.lower() in wanted:
+                yield Column(
+                    name, TableColumn("typed", key, ARROW_TYPES[kind]), ARROW_TYPES[kind], Ref(key, kind.value)
+                )
+
+
+def _numbered(columns: Sequence[Column], renamed: Mapping[str, str]) -> tuple[Column, ...]:
+    stored = {folded(column.name) for column in columns}
     taken: set[str] = set()
-    columns = []
-    for column in found:
-        name, number = column.name, 1
-        while name.lower() in taken:
-            name, number = f"{column.name}_{number}", number + 1
-        taken.add(name.lower())
-        columns.append(msgspec.structs.replace(column, name=name))
-    return tuple(columns)
+    numbered = []
+    for column in columns:
+        name, number = renamed.get(column.name, column.name), 0
+        while folded(name) in taken or (number and folded(name) in stored):
+            number += 1
+            name = f"{column.name}_{number}"
+        taken.add(folded(name))
+        numbered.append(column if name == column.name else msgspec.structs.replace(column, name=name))
+    return tuple(numbered)
+
+
+def renamed_columns(tables: Sequence[Sequence[Column]]) -> dict[str, str]:
+    """Return a new name for each tag or field that collides with another column of its table.
+
+    The new name is the numbered name, unless that name means a different column in any of the tables.
+    """
+    collisions = {one.stored_name: one.name for columns in tables for one in columns if one.name != one.stored_name}
+    collisions.pop("time_ns", None)
+    owners = {(folded(one.name), one.stored_name) for columns in tables for one in columns} if collisions else set()
+    new_names: dict[str, str] = {}
+    for stored, numbered in collisions.items():
+        name = numbered
+        while any(taken == folded(name) and owner != stored for taken, owner in owners):
+            name += "_"
+        owners.add((folded(name), stored))
+        new_names[stored] = name
+    return new_names
 
 
 class MeasurementTable(ScannedDataset):

@@ -44,7 +44,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Daemon
         first.query("CREATE DATABASE d WITH DURATION INF REPLICATION 2 SHARD DURATION 52w")
         lines = [f'cpu,host=h{n % 2} v={n}.5,n={n}i,s="a,\\"{n}" {TIME_NS + n * 10**9}' for n in range(4)]
         assert first.write("\n".join(lines), db="d", consistency="all").status == 204
-        (first.root / "data" / ".sql-temp").mkdir()
+        (first.root / "data" / ".sql-temp" / "left").mkdir(parents=True)
         for start in range(0, ROWS, 50_000):
             part = "\n".join(f'big v={n},s="{"x" * 20}" {TIME_NS + n}' for n in range(start, start + 50_000))
             assert first.write(part, db="d", consistency="all").status == 204
@@ -76,7 +76,7 @@ def test_every_format_has_the_same_rows(nodes: dict[str, Daemon]) -> None:
 
 def test_the_first_statement_removes_the_temporary_files_of_a_killed_node(nodes: dict[str, Daemon]) -> None:
     assert ask(nodes["owner0"], "SELECT 1").status == 200
-    assert not (nodes["owner0"].root / "data" / ".sql-temp").exists()
+    assert not (nodes["owner0"].root / "data" / ".sql-temp" / "left").exists()
 
 
 def test_a_statement_comes_in_several_ways(nodes: dict[str, Daemon]) -> None:
@@ -126,7 +126,7 @@ MISTAKES: dict[str, tuple[str, int]] = {
     "SET memory_limit = '9GB'": ("SET is refused", 0),
     "PRAGMA version": ("PRAGMA is refused", 0),
     "PIVOT cpu ON host USING max(v)": ("PIVOT has to name", 0),
-    "SELECT * FROM read_csv('/etc/hostname')": ("disabled by configuration", 0),
+    "SELECT * FROM read_csv('/etc/hostname')": ("read_csv is not available", 0),
     "SELECT * FROM '/etc/hostname'": ("does not exist", 15),
     "SELECT list(range) FROM range(100000000)": ("[sql] max-memory", 0),
 }

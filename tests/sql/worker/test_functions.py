@@ -10,7 +10,9 @@ import pytest
 from msgspec.structs import replace
 
 from dsdbd.config import load_config
-from dsdbd.sql.functions import FunctionsFile, add_functions, read_functions
+from dsdbd.sql.execution.worker_setup import WorkerSetups
+from dsdbd.sql.protocol import FunctionsSource, Ready
+from dsdbd.sql.worker.functions import add_functions, load_functions
 
 FILE = """
 {future}
@@ -33,6 +35,10 @@ def _hidden(number: float) -> float:
 def helper(number):
     return number
 """
+
+
+def read_functions(path):
+    return load_functions([FunctionsSource(str(path), path.read_bytes())])
 
 
 def asked(path: Path, text: str) -> Any:
@@ -60,29 +66,34 @@ def test_functions_with_types_are_those_of_sql(tmp_path: Path, future: str) -> N
         ("import sys\nsys.exit(3)", "SystemExit in line 2"),
         ("def f(a: 'NIX') -> int: return a", "NIX"),
         ("def round(a: int) -> int: return a", "already exists"),
-        (None, "FileNotFoundError"),
     ],
 )
-def test_a_mistake_is_told(tmp_path: Path, text: str | None, problem: str) -> None:
+def test_a_mistake_is_told(tmp_path: Path, text: str, problem: str) -> None:
     path = tmp_path / "functions.py"
-    if text is not None:
-        path.write_text(text)
+    path.write_text(text)
     read = read_functions(path)
     assert not read.found
     assert read.problem.startswith(f"{path}: ")
     assert problem in read.problem
 
 
-def test_after_a_mistake_the_former_functions_stay(tmp_path: Path) -> None:
+def test_previous_version_is_used_after_a_load_error(tmp_path: Path) -> None:
     path = tmp_path / "functions.py"
-    path.write_text("def one(a: int) -> int: return a")
     config = load_config(None, {}, base=str(tmp_path))
-    config, file = replace(config, sql=replace(config.sql, functions_file=path)), FunctionsFile()
-    first = file.functions(config)
-    path.write_text("def two(a: int) -> int: return")
-    assert file.functions(config) is first
+    config, setups = replace(config, sql=replace(config.sql, functions_file=path)), WorkerSetups()
+
+    def start_worker(config):
+        setup = setups.next_setup(config)
+        functions = load_functions(setup.functions)
+        setups.note_ready(setup, Ready(functions.problem, ""))
+        return [one.name for one in functions.found], functions.problem.removeprefix(f"{path}: ").split(" ")[0]
+
+    assert start_worker(config) == ([], "FileNotFoundError:")
+    path.write_text("def one(a: int) -> int: return a")
+    config = replace(config)
+    assert start_worker(config) == (["one"], "")
     path.write_text("oops")
-    broken = file.functions(replace(config))
-    assert (broken.found, "NameError" in broken.problem) == (first.found, True)
+    assert start_worker(config) == (["one"], "")
+    assert start_worker(replace(config)) == (["one"], "NameError")
     path.write_text("def two(a: int) -> int: return a")
-    assert [one.name for one in file.functions(replace(config)).found] == ["two"]
+    assert start_worker(replace(config)) == (["two"], "")

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import duckdb
 
 from dsdbd.sql.answer import SqlError
-from dsdbd.sql.execution.advice import advice
+from dsdbd.sql.worker.advice import advice
 
 _END = "\n"
 """After it DuckDB's messages advise."""
@@ -32,12 +32,12 @@ def to_sql_error(message: str, text: str) -> SqlError:
     """The error for a message such as ``Binder Error: no such column``, which may quote a line of the statement."""
     sentence, _, quoted = message.partition(_MARKER)
     kind, separator, rest = sentence.partition(" Error: ")
-    if kind == "Catalog" and rest.startswith("Table with name "):
-        # DuckDB goes on with a table of its own that is written alike.
-        rest = rest.partition("\n")[0]
     if kind == "Out of Memory":
         # DuckDB goes on with advice that cannot be followed here.
         rest = _LIMITS.format(rest.partition("\n")[0].rstrip("."))
+    if rest.startswith("Max expression depth limit"):
+        # DuckDB advises a setting that cannot be changed here.
+        return SqlError("the statement is nested deeper than the limit of 1000 levels; use fewer levels", "Too Deep")
     if not separator:
         return SqlError(sentence, "", _position(quoted, text))
     position = _position(quoted, text)

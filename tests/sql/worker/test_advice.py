@@ -6,8 +6,8 @@ import duckdb
 import pytest
 
 from dsdbd.sql.answer import SqlError
-from dsdbd.sql.execution.advice import table_advice
-from dsdbd.sql.execution.duckdb_errors import sql_error
+from dsdbd.sql.worker.advice import table_advice
+from dsdbd.sql.worker.duckdb_errors import sql_error
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,106 @@
+"""Conversation: the daemon's side of the exchange with a worker for one statement."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import structlog
+
+from dsdbd.errors import DSDBError
+from dsdbd.query import decode_plan, encode_partial
+from dsdbd.sql import protocol
+from dsdbd.sql.answer import SqlError
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+
+    from dsdbd.sql.execution.lookup import TableLookup
+    from dsdbd.sql.execution.reads import Reads
+    from dsdbd.sql.execution.worker_process import WorkerProcess
+
+log = structlog.get_logger("sql")
+_INTERNAL_ERROR = "internal error; the daemon's log has the details"
+
+
+class Conversation:
+    """Serves the worker's requests while it waits for the result. Its methods block, so call them from a thread."""
+
+    def __init__(self, worker: WorkerProcess, lookup: TableLookup, reads: Reads) -> None:
+        self._worker = worker
+        self._lookup = lookup
+        self._reads = reads
+        self._scans: dict[int, Generator[protocol.Frame, None, None]] = {}
+        self._failure = DSDBError(_INTERNAL_ERROR)
+        self.is_complete = False
+        """Whether the statement has ended in a way that leaves the worker ready for the next statement."""
+
+    def start(self, command: protocol.Command) -> protocol.Frame:
+        """Send a statement and return the first part of its result. Raises DSDBError."""
+        self._worker.wait_until_ready()
+        self._worker.send(command)
+        return self.next_result()
+
+    def next_result(self) -> protocol.Frame:
+        """Return the next ``Rows`` or ``Described`` message with its payload. Raises DSDBError."""
+        while True:
+            message, payload = self._worker.receive()
+            if isinstance(message, protocol.Rows | protocol.Described):
+                self.is_complete = isinstance(message, protocol.Described) or message.is_last
+                return message, payload
+            if isinstance(message, protocol.Failed):
+                self.is_complete = not message.is_fatal
+                raise self._error(message)
+            try:
+                response = self._respond(message)
+            except DSDBError as error:
+                self._failure, response = error, (protocol.RequestFailed(), b"")
+            except Exception as error:
+                log.exception("internal error in a statement")
+                raise DSDBError(_INTERNAL_ERROR) from error
+            self._worker.send(*response)
+
+    def close(self) -> None:
+        """Stop the scans that the statement has not read to the end."""
+        while self._scans:
+            self._scans.popitem()[1].close()
+
+    def _respond(self, request: protocol.Message) -> protocol.Frame:
+        match request:
+            case protocol.FindTables(paths):
+                return protocol.Tables([self._lookup.find(path) for path in paths]), b""
+            case protocol.ListCatalog(with_tables):
+                return self._lookup.catalog(with_tables=with_tables), b""
+            case protocol.OpenScan(scan, plan):
+                self._scans[scan] = _chunks(self._reads.read(decode_plan(plan)))
+                return next(self._scans[scan])
+            case protocol.ContinueScan(scan):
+                return next(self._scans[scan])
+            case protocol.ReadAggregates(plan):
+                return protocol.Aggregates(), encode_partial(self._reads.aggregate(decode_plan(plan)))
+        raise ValueError(f"unexpected {type(request).__name__} message from an SQL worker")
+
+    def _error(self, failed: protocol.Failed) -> DSDBError:
+        if failed.is_from_request:
+            return self._failure
+        if failed.traceback:
+            log.error("internal error in a statement", exception=failed.traceback)
+            return DSDBError(_INTERNAL_ERROR)
+        return SqlError(failed.message, failed.kind, failed.position)
+
+
+def _chunks(batches: Generator[Any, None, None]) -> Generator[protocol.Frame, None, None]:
+    """Group the batches of a scan into messages of about ``CHUNK_BYTES``."""
+    chunk: list[Any] = []
+    size_bytes = 0
+    try:
+        for batch in batches:
+            for part in protocol.split_batch(batch):
+                part_bytes = part.nbytes
+                if chunk and (size_bytes + part_bytes > protocol.CHUNK_BYTES or part.schema != chunk[0].schema):
+                    yield protocol.Rows(is_last=False), protocol.encode_rows(chunk[0].schema, chunk)
+                    chunk, size_bytes = [], 0
+                chunk.append(part)
+                size_bytes += part_bytes
+    finally:
+        batches.close()
+    yield protocol.Rows(is_last=True), protocol.encode_rows(chunk[0].schema, chunk) if chunk else b""

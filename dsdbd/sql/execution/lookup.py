@@ -1,0 +1,83 @@
+"""TableLookup: finds the tables that a statement references, and checks that the user may read them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pyarrow as pa
+import re2
+
+from dsdbd.errors import Forbidden
+from dsdbd.query import encode_schema
+from dsdbd.sql import system_tables
+from dsdbd.sql.execution.names import Place, default_schema, places_of, qualifiers_of, stored_name
+from dsdbd.sql.protocol import Catalog, FoundTable, encode_rows
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from dsdbd.meta.state import MetaState
+    from dsdbd.sql.answer import SqlSession
+    from dsdbd.sql.execution.reads import Reads
+
+
+class TableLookup:
+    """Serves one statement. Its methods block, so call them from a thread."""
+
+    def __init__(self, state: MetaState, session: SqlSession, reads: Reads, system: system_tables.SystemTables) -> None:
+        self._state = state
+        self._session = session
+        self._reads = reads
+        self._system = system
+
+    def find(self, path: Sequence[str]) -> FoundTable | None:
+        """Return the table with this name and allow the statement to scan it.
+
+        Raises SqlError, Forbidden, NotFound, Unavailable.
+        """
+        *qualifier, name = path
+        for place in places_of(self._state, self._session, qualifier):
+            found = self._measurement(place, name) if place.policy else self._system_table(place, name.lower())
+            if found is not None:
+                return found
+        return None
+
+    def _system_table(self, place: Place, name: str) -> FoundTable | None:
+        if name not in system_tables.SCHEMAS:
+            return None
+        rows = self._reads.wait(self._system.table(name, self._session))
+        content = encode_rows(rows.schema, rows.to_batches()).to_pybytes()
+        return FoundTable(place.database, "", name, qualifiers_of(self._state, place), content)
+
+    def _measurement(self, place: Place, written: str) -> FoundTable | None:
+        database, policy = place.database, place.policy
+        if not self._session.may_read(database):
+            raise Forbidden(f'user "{self._session.user}" may not read the database "{database}"')
+        schemas = self._reads.schemas(database, policy, [written]) or self._reads.schemas(
+            database, policy, (), [f"(?i)^{re2.escape(written)}$"]
+        )
+        name = stored_name(written, schemas)
+        if name is None:
+            return None
+        self._reads.allow(database, policy, name, schemas[name].extents)
+        content = encode_schema({name: schemas[name]})
+        return FoundTable(database, policy, name, qualifiers_of(self._state, place), content)
+
+    def catalog(self, *, with_tables: bool) -> Catalog:
+        """Return the databases and users that the user may see, and optionally the tables of the session's database."""
+        session, state = self._session, self._state
+        databases = [name for name in state.databases if session.may_read(name)]
+        users = list(state.users) if session.is_admin else [] if session.user is None else [session.user]
+        if not with_tables or session.database not in databases:
+            return Catalog(databases, users)
+        owner = state.databases[session.database]
+        measurements = {}
+        for policy in owner.policies:
+            schema = default_schema(state, owner.name) if policy == owner.default_rp else policy
+            measurements[schema] = encode_schema(self._reads.schemas(owner.name, policy, (), ("",)))
+        system = pa.schema(
+            (name, pa.struct(list(schema)))
+            for name, schema in system_tables.SCHEMAS.items()
+            if system_tables.may_read(name, session)
+        )
+        return Catalog(databases, users, encode_rows(system).to_pybytes(), measurements)

@@ -1,0 +1,93 @@
+"""Maps the database and schema in a table name to a retention policy. Pure."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from dsdbd.sql.answer import SqlError
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Sequence
+
+    from dsdbd.meta.state import MetaState
+    from dsdbd.sql.answer import SqlSession
+
+DEFAULT_SCHEMA = "public"
+"""The schema of a database's default retention policy."""
+SYSTEM_SCHEMA = "system"
+"""The schema of DSDB's own tables."""
+
+
+class Place(msgspec.Struct, frozen=True):
+    """A retention policy in which a table is looked up, or the system schema if ``policy`` is empty."""
+
+    database: str
+    policy: str
+
+
+def default_schema(state: MetaState, database: str) -> str:
+    """Return the schema of the default retention policy: ``public``, unless another retention policy has that name."""
+    owner = state.databases.get(database)
+    is_taken = owner is not None and DEFAULT_SCHEMA in owner.policies and owner.default_rp
+    return owner.default_rp if owner is not None and is_taken else DEFAULT_SCHEMA
+
+
+def places_of(state: MetaState, session: SqlSession, qualifier: Sequence[str]) -> list[Place]:
+    """Return the places to search, in order, for a table name with this prefix. Raises SqlError if it is ambiguous."""
+    match qualifier:
+        case []:
+            schemas = session.search_path or [default_schema(state, session.database)]
+            return [place for schema in schemas for place in _in_schema(state, session.database, schema)]
+        case [first]:
+            in_session = _in_schema(state, session.database, first)
+            if any(place.policy == first or (place.policy and first == DEFAULT_SCHEMA) for place in in_session):
+                return in_session
+            database = _database(state, session, first)
+            in_database = _in_schema(state, database, default_schema(state, database))
+            is_exact_database = database == first and first != SYSTEM_SCHEMA
+            return in_database if is_exact_database else in_session + in_database
+        case [database, schema]:
+            return _in_schema(state, _database(state, session, database), schema)
+    return []
+
+
+def qualifiers_of(state: MetaState, place: Place) -> tuple[tuple[str, ...], ...]:
+    """Return every prefix that identifies a place."""
+    schemas = [place.policy or SYSTEM_SCHEMA]
+    if place.policy and place.policy == state.databases[place.database].default_rp:
+        schemas.append(default_schema(state, place.database))
+    return (*((one,) for one in schemas), *((place.database, one) for one in schemas), (place.database,))
+
+
+def stored_name(written: str, names: Collection[str]) -> str | None:
+    """Return the name that is spelled exactly as written, or else the only name that differs in case.
+
+    Raises SqlError if several names differ in case.
+    """
+    if written in names:
+        return written
+    similar = sorted(name for name in names if name.lower() == written.lower())
+    if len(similar) > 1:
+        choices = " or ".join(f'"{name}"' for name in similar)
+        raise SqlError(f'the name "{written}" is ambiguous: write {choices}', "Binder")
+    return similar[0] if similar else None
+
+
+def _database(state: MetaState, session: SqlSession, written: str) -> str:
+    if written in state.databases:
+        return written
+    return stored_name(written, [name for name in state.databases if session.may_read(name)]) or ""
+
+
+def _in_schema(state: MetaState, database: str, schema: str) -> list[Place]:
+    """Return the places for a schema name. There are two if a retention policy is called ``system``."""
+    places = [Place(database, "")] if schema.lower() == SYSTEM_SCHEMA else []
+    owner = state.databases.get(database)
+    if owner is not None:
+        policies = {DEFAULT_SCHEMA: owner.default_rp} | {name: name for name in owner.policies}
+        policy = policies.get(stored_name(schema, policies) or "")
+        if policy in owner.policies:
+            places.append(Place(database, policy))
+    return places

@@ -1,0 +1,158 @@
+"""WorkerPool: lends worker processes to statements, at most ``[sql] max-concurrent-queries`` at a time."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from dsdbd.errors import Unavailable
+from dsdbd.limits import SQL_WORKER_BUFFER_BYTES
+from dsdbd.sql.execution.worker_process import WorkerProcess
+from dsdbd.sql.execution.worker_setup import WorkerSetups, hidden_paths
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from dsdbd.config import Config
+    from dsdbd.coordinator.reads.cancellation import Cancellation
+
+IDLE_TIMEOUT_S = 90.0
+"""Longer than the usual refresh interval of a dashboard, because starting a worker takes about half a second."""
+
+
+class _Idle(msgspec.Struct, frozen=True):
+    worker: WorkerProcess
+    owner: object
+    timer: asyncio.TimerHandle
+
+
+class Lease(msgspec.Struct, frozen=True):
+    """A slot and its worker. Call either ``release`` or ``discard``, once."""
+
+    pool: WorkerPool
+    worker: WorkerProcess
+    owner: object
+
+    @property
+    def others_wait(self) -> bool:
+        """Whether other statements are waiting for a slot."""
+        return self.pool.waiting > 0
+
+    def release(self) -> None:
+        """Return the worker for reuse."""
+        self.pool.release(self.worker, self.owner)
+
+    def discard(self, in_use: asyncio.Future[Any] | None) -> None:
+        """Kill the worker; see ``WorkerPool.discard``."""
+        self.pool.discard(self.worker, in_use)
+
+
+class WorkerPool:
+    """Starts workers on demand and releases them when they are idle. Use it on the event loop."""
+
+    def __init__(self, config: Callable[[], Config], idle_timeout_s: float = IDLE_TIMEOUT_S) -> None:
+        self._config = config
+        self._idle_timeout_s = idle_timeout_s
+        self._slots = asyncio.Semaphore(config().sql.max_concurrent_queries)
+        self._setups = WorkerSetups()
+        self._configs: dict[WorkerProcess, Config] = {}
+        """The configuration with which each living worker was started."""
+        self._idle: list[_Idle] = []
+        self._is_closed = False
+        self.waiting = 0
+        """The number of statements that are waiting for a slot."""
+
+    async def acquire(self, owner: object, cancelled: Cancellation) -> Lease:
+        """Wait for a slot and return it with a worker. Raises QueryCancelled, Unavailable.
+
+        A worker that last served the same ``owner`` is preferred, because it does not need a new DuckDB instance.
+        """
+        if self._slots.locked():
+            await self._wait_for_slot(cancelled)
+        else:
+            await self._slots.acquire()
+        try:
+            return Lease(self, self._take_idle(owner) or self._start(), owner)
+        except OSError as error:
+            self._slots.release()
+            raise Unavailable(f"an SQL worker process cannot be started: {error}") from error
+
+    async def _wait_for_slot(self, cancelled: Cancellation) -> None:
+        turn = asyncio.ensure_future(self._slots.acquire())
+        self.waiting += 1
+        try:
+            await cancelled.guard(turn)
+            cancelled.check()
+        except BaseException:
+            # The client may leave at the moment when its turn comes.
+            turn.add_done_callback(lambda _: None if turn.cancelled() else self._slots.release())
+            raise
+        finally:
+            self.waiting -= 1
+
+    def release(self, worker: WorkerProcess, owner: object) -> None:
+        """Free the slot of a worker that has completed its statement."""
+        # Memory that the allocators retain would count against the limit of the next statement.
+        if self._is_closed or worker.grown_bytes() > SQL_WORKER_BUFFER_BYTES // 2:
+            self.discard(worker)
+            return
+        self._add_idle(worker, owner)
+        self._slots.release()
+
+    def discard(self, worker: WorkerProcess, in_use: asyncio.Future[Any] | None = None) -> None:
+        """Kill a worker and free its slot. ``in_use`` completes when no thread uses the worker any longer."""
+        self._retire(worker, in_use)
+        if not self._idle and not self._is_closed:
+            with contextlib.suppress(OSError):  # the next statement tries again and reports the error
+                self._add_idle(self._start(), None)
+        self._slots.release()
+
+    def close(self) -> None:
+        """Kill all workers."""
+        self._is_closed = True
+        while self._idle:
+            self._retire_idle(self._idle[0].worker)
+        for worker in self._configs:
+            worker.kill()
+
+    def _start(self) -> WorkerProcess:
+        config = self._config()
+        setup = self._setups.next_setup(config)
+        worker = WorkerProcess(setup, hidden_paths(config), functools.partial(self._setups.note_ready, setup))
+        self._configs[worker] = config
+        return worker
+
+    def _take_idle(self, owner: object) -> WorkerProcess | None:
+        for idle in list(self._idle):
+            if self._configs[idle.worker] is not self._config() or not idle.worker.is_alive:
+                self._retire_idle(idle.worker)
+        if not self._idle:
+            return None
+        found = next((idle for idle in reversed(self._idle) if idle.owner == owner), self._idle[0])
+        self._remove_idle(found.worker)
+        return found.worker
+
+    def _add_idle(self, worker: WorkerProcess, owner: object) -> None:
+        timer = asyncio.get_running_loop().call_later(self._idle_timeout_s, self._retire_idle, worker)
+        self._idle.append(_Idle(worker, owner, timer))
+
+    def _remove_idle(self, worker: WorkerProcess) -> None:
+        position = next(position for position, idle in enumerate(self._idle) if idle.worker is worker)
+        self._idle.pop(position).timer.cancel()
+
+    def _retire_idle(self, worker: WorkerProcess) -> None:
+        self._remove_idle(worker)
+        self._retire(worker)
+
+    def _retire(self, worker: WorkerProcess, in_use: asyncio.Future[Any] | None = None) -> None:
+        del self._configs[worker]
+        worker.kill()
+        loop = asyncio.get_running_loop()
+        if in_use is None:
+            _ = loop.run_in_executor(None, worker.clean_up)
+        else:
+            in_use.add_done_callback(lambda _: loop.run_in_executor(None, worker.clean_up))

@@ -1,0 +1,131 @@
+"""WorkerProcess: one SQL worker, as the daemon starts, monitors and kills it."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from dsdbd.limits import MAX_SQL_ROW_BYTES, SQL_WORKER_BUFFER_BYTES
+from dsdbd.sql import protocol
+from dsdbd.sql.answer import SqlError
+from dsdbd.system.memory import private_memory_bytes
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+_PRIVATE_VARIABLES = ("DSDB", "INFLUX", "AWS_", "CREDENTIALS_DIRECTORY", "NOTIFY_SOCKET")
+"""Prefixes of the environment variables that may hold settings or credentials."""
+_SOCKET_BUFFER_BYTES = 4 << 20
+
+
+class WorkerProcess:
+    """Starts the process. Create it on the event loop, because the kernel kills a worker when its parent thread exits.
+
+    ``hidden`` lists the files and directories that the worker must not open. ``on_ready`` is called from a thread.
+    """
+
+    def __init__(
+        self, setup: protocol.Setup, hidden: Sequence[Path], on_ready: Callable[[protocol.Ready], None]
+    ) -> None:
+        self.setup = setup
+        self._on_ready = on_ready
+        self._idle_bytes: int | None = None
+        self._link, theirs = socket.socketpair()
+        with theirs:
+            for end in (self._link, theirs):
+                end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SOCKET_BUFFER_BYTES)
+            arguments = [str(theirs.fileno()), str(os.getpid()), setup.temp_dir, *map(str, hidden)]
+            try:
+                self._process = subprocess.Popen(  # noqa: S603 - a fixed program
+                    [sys.executable, "-P", "-m", "dsdbd.sql.worker", *arguments],
+                    stdin=subprocess.DEVNULL,
+                    pass_fds=[theirs.fileno()],
+                    env=_environment(setup.temp_dir),
+                    start_new_session=True,
+                )
+            except OSError:
+                self._link.close()
+                raise
+        self._channel = protocol.Channel(self._link, 2 * MAX_SQL_ROW_BYTES)
+
+    @property
+    def is_alive(self) -> bool:
+        """Whether the process is still running."""
+        return self._process.poll() is None
+
+    def wait_until_ready(self) -> None:
+        """Complete the startup of a new worker. Blocks; raises SqlError."""
+        if self._idle_bytes is None:
+            self.send(self.setup)
+            ready, _ = self.receive()
+            assert isinstance(ready, protocol.Ready), "a worker responds to Setup before it runs anything"
+            self._idle_bytes = private_memory_bytes(self._process.pid)
+            self._on_ready(ready)
+
+    def send(self, message: protocol.Message, payload: Any = b"") -> None:
+        """Send a message. Blocks; raises SqlError if the worker has exited."""
+        try:
+            self._channel.send(message, payload)
+        except OSError as error:
+            raise self._crash() from error
+
+    def receive(self) -> protocol.Frame:
+        """Return the next message. Blocks; raises SqlError if the worker has exited."""
+        try:
+            return self._channel.receive()
+        except (OSError, EOFError, msgspec.MsgspecError) as error:
+            raise self._crash() from error
+
+    def grown_bytes(self) -> int:
+        """Return the memory that the process has allocated since its startup."""
+        return 0 if self._idle_bytes is None else private_memory_bytes(self._process.pid) - self._idle_bytes
+
+    def exceeds_memory_limit(self) -> bool:
+        """Return whether the process uses more than its share of ``max-memory`` plus its buffers."""
+        return self.grown_bytes() > self.setup.limits.memory_bytes + SQL_WORKER_BUFFER_BYTES
+
+    def kill(self) -> None:
+        """Kill the process, which also wakes a thread that waits for it."""
+        if self._process.returncode is None:
+            with contextlib.suppress(OSError):
+                # The whole group, because a user-defined function may have started processes.
+                os.killpg(self._process.pid, signal.SIGKILL)
+        with contextlib.suppress(OSError):
+            self._link.shutdown(socket.SHUT_RDWR)
+
+    def clean_up(self) -> None:
+        """Wait for the killed process and remove its files. Blocks; no other thread may still use the worker."""
+        self._process.wait()
+        self._link.close()
+        shutil.rmtree(self.setup.temp_dir, ignore_errors=True)
+
+    def _crash(self) -> SqlError:
+        self.kill()
+        status = self._process.wait()
+        cause = signal.strsignal(-status) if status < 0 else f"exit status {status}"
+        return SqlError(
+            f"the SQL worker process terminated while it ran this statement ({cause}); other statements and the stored "
+            "data are not affected. If this happens again, simplify the statement",
+            "Crash",
+        )
+
+
+def _environment(temp_dir: str) -> dict[str, str]:
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith(_PRIVATE_VARIABLES)}
+    return inherited | {
+        # The worker has to import the same code as the daemon.
+        "PYTHONPATH": os.pathsep.join(str(Path(entry).absolute()) for entry in sys.path),
+        "TMPDIR": temp_dir,
+        # Arrow's default allocator reserves a gigabyte and retains freed memory, which would count against the limit.
+        "ARROW_DEFAULT_MEMORY_POOL": "system",
+        "OPENBLAS_NUM_THREADS": "1",
+    }

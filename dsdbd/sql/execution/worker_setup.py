@@ -1,0 +1,102 @@
+"""WorkerSetups: derives the limits, the temporary directory and the functions of new workers from the configuration."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import shutil
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import msgspec
+import structlog
+
+from dsdbd.sql.protocol import FunctionsSource, InstanceLimits, Ready, Setup
+from dsdbd.system.free_space import space_of
+from dsdbd.system.memory import memory_bytes
+from dsdbd.system.service_settings import FILE_VARIABLE
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from dsdbd.config import Config
+
+log = structlog.get_logger("sql")
+_MEMORY_SHARE = 4
+_FILE_VARIABLES = (FILE_VARIABLE, "CREDENTIALS_DIRECTORY", "AWS_SHARED_CREDENTIALS_FILE")
+
+
+class WorkerSetups:
+    """Reads ``[sql] functions-file`` once for each configuration, and retains the last version that loaded."""
+
+    def __init__(self) -> None:
+        self._numbers = itertools.count(1)
+        self._config: Config | None = None
+        self._functions: FunctionsSource | None = None
+        self._loaded_functions: FunctionsSource | None = None
+        self._logged: set[object] = set()
+
+    def next_setup(self, config: Config) -> Setup:
+        """Return the setup of a new worker."""
+        root = temp_root(config)
+        if self._config is None:
+            shutil.rmtree(root, ignore_errors=True)  # left behind if the daemon was killed
+        if config is not self._config:
+            self._config, self._functions = config, _read_functions(config.sql.functions_file)
+        versions = () if self._functions is None else dict.fromkeys((self._functions, self._loaded_functions))
+        temp_dir = root / str(next(self._numbers))
+        return Setup(_limits(config), str(temp_dir), tuple(one for one in versions if one is not None))
+
+    def note_ready(self, setup: Setup, ready: Ready) -> None:
+        """Record whether a worker could load the functions, and log each problem once."""
+        if ready.sandbox_problem and ready.sandbox_problem not in self._logged:
+            self._logged.add(ready.sandbox_problem)
+            log.warning("the kernel does not restrict the file access of SQL workers", reason=ready.sandbox_problem)
+        if not setup.functions:
+            return
+        newest = setup.functions[0]
+        if not ready.functions_problem:
+            self._loaded_functions = newest
+        elif newest not in self._logged:
+            self._logged.add(newest)
+            log.error("functions of SQL cannot be read", file=newest.path, reason=ready.functions_problem)
+
+
+def temp_root(config: Config) -> Path:
+    """Return the directory for the temporary files of SQL. It is in the data directory, which has the most space."""
+    return (config.data.dir if config.data.enabled else config.meta.dir).absolute() / ".sql-temp"
+
+
+def hidden_paths(config: Config) -> list[Path]:
+    """Return the configuration files and every file or directory in the configuration, except the functions file."""
+    paths = {*_paths_in(config), *(Path(os.environ[name]) for name in _FILE_VARIABLES if os.environ.get(name))}
+    return sorted(path for path in paths if path != config.sql.functions_file)
+
+
+def _paths_in(value: object) -> Iterator[Path]:
+    if isinstance(value, Path):
+        yield value
+    elif isinstance(value, msgspec.Struct | tuple):
+        for part in value if isinstance(value, tuple) else msgspec.structs.astuple(value):
+            yield from _paths_in(part)
+
+
+def _read_functions(path: Path | None) -> FunctionsSource | None:
+    if path is None:
+        return None
+    try:
+        return FunctionsSource(str(path), path.read_bytes())
+    except OSError as error:
+        return FunctionsSource(str(path), b"", f"{type(error).__name__}: {error}")
+
+
+def _limits(config: Config) -> InstanceLimits:
+    sql = config.sql
+    total_memory_bytes = min(sql.max_memory_bytes, memory_bytes() // _MEMORY_SHARE)
+    # Half of the free space is left for points.
+    total_temp_bytes = min(sql.max_temp_size_bytes, space_of(temp_root(config)).free // 2)
+    return InstanceLimits(
+        memory_bytes=total_memory_bytes // sql.max_concurrent_queries,
+        threads=max((os.cpu_count() or 1) // 2, 1),
+        temp_bytes=total_temp_bytes // sql.max_concurrent_queries,
+    )

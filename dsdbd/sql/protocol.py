@@ -1,0 +1,271 @@
+"""The messages between the daemon and an SQL worker process, and the socket that carries them.
+
+The daemon sends ``Setup`` once and the worker responds with ``Ready``. For each statement the daemon then sends a
+``Command``. The worker sends any number of requests, each of which gets one response, and ``Rows``, which get none. The
+statement ends with the last ``Rows``, with ``Described`` or with ``Failed``. A message may have a binary payload.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections.abc import Iterator, Sequence
+from typing import Any, TypeAlias
+
+import msgspec
+import pyarrow as pa
+
+from dsdbd.decoding import msgpack_decoder
+from dsdbd.sql.answer import Description, Dialect
+
+CHUNK_BYTES = 4 << 20
+"""The usual maximum size of the rows in one message. It bounds the daemon's memory for each statement."""
+_HEADER = struct.Struct("<QQ")
+
+
+class _Message(msgspec.Struct, frozen=True, tag=True):
+    pass
+
+
+class InstanceLimits(msgspec.Struct, frozen=True):
+    """The resources of one DuckDB instance. ``temp_bytes`` is 0 if it may not write to the disk."""
+
+    memory_bytes: int
+    threads: int
+    temp_bytes: int
+
+
+class FunctionsSource(msgspec.Struct, frozen=True):
+    """One version of ``[sql] functions-file``. ``problem`` is set if the file could not be read."""
+
+    path: str
+    code: bytes
+    problem: str = ""
+
+
+class Setup(_Message, frozen=True):
+    """The configuration of a worker. It uses the first of ``functions`` that loads."""
+
+    limits: InstanceLimits
+    temp_dir: str
+    functions: tuple[FunctionsSource, ...]
+
+
+class Ready(_Message, frozen=True):
+    """A worker has started.
+
+    ``functions_problem`` is the load error of the newest functions file. ``sandbox_problem`` explains why the kernel
+    does not restrict the worker's file access.
+    """
+
+    functions_problem: str
+    sandbox_problem: str
+
+
+class Client(msgspec.Struct, frozen=True):
+    """The parts of an ``SqlSession`` that a worker needs."""
+
+    database: str
+    user: str | None
+    time_zone: str
+    search_path: tuple[str, ...]
+    dialect: Dialect
+    settings: dict[str, str]
+
+
+class Run(_Message, frozen=True):
+    """Run a statement. ``parameters`` is encoded by ``parameter_codec``."""
+
+    text: str
+    client: Client
+    parameters: Any
+
+
+class Describe(_Message, frozen=True):
+    """Determine the parameter types and result columns of a statement without running it."""
+
+    text: str
+    client: Client
+
+
+class FindTables(_Message, frozen=True):
+    """Look up table names. The response is ``Tables``."""
+
+    paths: list[tuple[str, ...]]
+
+
+class FoundTable(msgspec.Struct, frozen=True):
+    """A measurement, or a system table if ``policy`` is empty.
+
+    ``qualifiers`` lists the prefixes with which a column reference may qualify the table name. ``content`` is the
+    encoded schema of a measurement, or the rows of a system table.
+    """
+
+    database: str
+    policy: str
+    name: str
+    qualifiers: tuple[tuple[str, ...], ...]
+    content: bytes
+
+
+class Tables(_Message, frozen=True):
+    """A table for each requested name, or None if the table does not exist."""
+
+    tables: list[FoundTable | None]
+
+
+class ListCatalog(_Message, frozen=True):
+    """List the objects that the user may see. The response is ``Catalog``."""
+
+    with_tables: bool
+
+
+class Catalog(_Message, frozen=True):
+    """The objects that a user may see.
+
+    ``system_tables`` is an Arrow IPC stream with a struct column for each system table. ``measurements`` has the
+    encoded measurement schemas for each SQL schema of the session's database.
+    """
+
+    databases: list[str]
+    users: list[str]
+    system_tables: bytes = b""
+    measurements: dict[str, bytes] = {}
+
+
+class OpenScan(_Message, frozen=True):
+    """Start to read the rows of an encoded plan. The response is the first ``Rows``."""
+
+    scan: int
+    plan: bytes
+
+
+class ContinueScan(_Message, frozen=True):
+    """Read the next ``Rows`` of a scan."""
+
+    scan: int
+
+
+class ReadAggregates(_Message, frozen=True):
+    """Compute the partial result of an encoded plan. The response is ``Aggregates``."""
+
+    plan: bytes
+
+
+class Aggregates(_Message, frozen=True):
+    """The payload is an encoded partial result."""
+
+
+class RequestFailed(_Message, frozen=True):
+    """The response to a request that failed. The daemon retains the error for the client."""
+
+
+class Rows(_Message, frozen=True):
+    """The payload is an Arrow IPC stream with rows of a scan or of the result."""
+
+    is_last: bool
+
+
+class Described(_Message, frozen=True):
+    """The payload is an Arrow IPC stream whose first ``parameter_count`` columns have the types of the parameters."""
+
+    parameter_count: int
+
+
+class Failed(_Message, frozen=True):
+    """A statement failed; the first three fields are those of ``SqlError``.
+
+    ``is_from_request``: the cause is the last ``RequestFailed``. ``is_fatal``: the worker must not be reused.
+    ``traceback`` is set for an internal error.
+    """
+
+    message: str = ""
+    kind: str = ""
+    position: int = 0
+    is_from_request: bool = False
+    is_fatal: bool = False
+    traceback: str = ""
+
+
+Command: TypeAlias = Run | Describe
+Request: TypeAlias = FindTables | ListCatalog | OpenScan | ContinueScan | ReadAggregates
+Response: TypeAlias = Tables | Catalog | Rows | Aggregates | RequestFailed
+Message: TypeAlias = Setup | Ready | Command | Request | Response | Described | Failed
+Frame: TypeAlias = tuple[Message, Any]
+"""A message and its payload."""
+
+
+class Channel:
+    """One end of the socket between the daemon and a worker. Its methods block and raise OSError or EOFError."""
+
+    def __init__(self, link: socket.socket, max_bytes: int | None = None) -> None:
+        self._link = link
+        self._max_bytes = max_bytes
+
+    def send(self, message: Message, payload: Any = b"") -> None:
+        """Send a message with an optional buffer."""
+        encoded = msgspec.msgpack.encode(message)
+        self._link.sendall(_HEADER.pack(len(encoded), len(payload)) + encoded)
+        if len(payload):
+            self._link.sendall(payload)
+
+    def receive(self) -> Frame:
+        """Return the next message and its payload."""
+        message_bytes, payload_bytes = _HEADER.unpack(self._read(_HEADER.size))
+        if self._max_bytes is not None and message_bytes + payload_bytes > self._max_bytes:
+            raise OSError(f"a message of {message_bytes + payload_bytes} bytes is too large")
+        message: Message = msgpack_decoder(Message).decode(self._read(message_bytes))
+        return message, self._read(payload_bytes)
+
+    def _read(self, size: int) -> bytearray:
+        data = bytearray(size)
+        left = memoryview(data)
+        while left:
+            # One system call for the whole buffer, because each call has to reacquire the interpreter lock.
+            count = self._link.recv_into(left, 0, socket.MSG_WAITALL)
+            if not count:
+                raise EOFError
+            left = left[count:]
+        return data
+
+
+def encode_rows(schema: Any, batches: Sequence[Any] = ()) -> Any:
+    """Return a buffer with the batches as an Arrow IPC stream."""
+    sink = pa.BufferOutputStream()
+    with pa.ipc.new_stream(sink, schema) as writer:
+        for batch in batches:
+            writer.write_batch(batch)
+    return sink.getvalue()
+
+
+def decode_rows(payload: Any) -> tuple[Any, list[Any]]:
+    """Return the schema and the batches of an Arrow IPC stream, without copying them."""
+    with pa.ipc.open_stream(pa.py_buffer(payload)) as reader:
+        return reader.schema, list(reader)
+
+
+def encode_description(description: Description) -> Frame:
+    """Return the message for a description."""
+    fields = [*(pa.field("", kind) for kind in description.parameters), *description.schema]
+    return Described(len(description.parameters)), encode_rows(pa.schema(fields))
+
+
+def decode_description(message: Described, payload: Any) -> Description:
+    """Return the description in a message."""
+    fields, count = list(decode_rows(payload)[0]), message.parameter_count
+    return Description(tuple(field.type for field in fields[:count]), pa.schema(fields[count:]))
+
+
+def batch_bytes(batch: Any) -> int:
+    """Return the size of a batch without its dictionaries, which do not shrink when the batch is split."""
+    return sum((column.indices if pa.types.is_dictionary(column.type) else column).nbytes for column in batch.columns)
+
+
+def split_batch(batch: Any) -> Iterator[Any]:
+    """Yield slices of a batch that have at most ``CHUNK_BYTES`` or a single row."""
+    if batch.num_rows <= 1 or batch_bytes(batch) <= CHUNK_BYTES:
+        yield batch
+    else:
+        half = batch.num_rows // 2
+        yield from split_batch(batch.slice(0, half))
+        yield from split_batch(batch.slice(half))

@@ -1,0 +1,54 @@
+"""Source: the text of a statement, for finding the extent of a name at one of the parser's byte offsets. Pure."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+from collections.abc import Iterator
+
+from dsdbd.sql.answer import SqlError
+from dsdbd.sql.statements.statement import Edit, TableName
+from dsdbd.sql.statements.tokens import Kind, Token, Unterminated, tokens
+
+_TO_ASCII = bytes(range(128)) + b"a" * 128
+_BEFORE_TABLE = frozenset(("desc", "describe", "show", "summarize", "table"))
+"""The parser does not report the location of a table name after these words."""
+
+
+class Source:
+    """Tokenizes a copy of the text in which every byte is one character, so that all offsets are byte offsets."""
+
+    def __init__(self, text: str) -> None:
+        self._data = text.encode()
+        self._ascii = self._data.translate(_TO_ASCII).decode()
+
+    def tokens(self, start: int = 0) -> Iterator[Token]:
+        """Yield the tokens from an offset. Use ``name`` for the exact value of an identifier."""
+        with contextlib.suppress(Unterminated):
+            yield from tokens(self._ascii, start, len(self._ascii))
+
+    def name(self, token: Token) -> str:
+        """Return an identifier as it is spelled, without quotes."""
+        text = self._data[token.start : token.end].decode()
+        return text[1:-1].replace(text[0] * 2, text[0]) if token.kind in (Kind.NAME, Kind.STRING) else text
+
+    def position(self, offset: int) -> int:
+        """Return the character number of a byte offset, from 1, or 0 if the offset is unknown."""
+        return len(self._data[:offset].decode()) + 1 if offset < len(self._data) else 0
+
+    def replace(self, name: TableName, text: str) -> list[Edit]:
+        """Return the edits that replace a dotted name. Raises SqlError if the name is not at its reported offset."""
+        starts = [name.start]
+        if name.start >= len(self._data):
+            pairs = itertools.pairwise(self.tokens())
+            starts = [one.start for word, one in pairs if word.kind is Kind.WORD and word.value in _BEFORE_TABLE]
+        edits = []
+        for start in starts:
+            found = list(itertools.islice(self.tokens(start), 2 * len(name.path) - 1))
+            if tuple(map(self.name, found[::2])) == name.path and all(dot.value == "." for dot in found[1::2]):
+                edits.append(Edit(start, found[-1].end - start, text))
+        if not edits:
+            raise SqlError(
+                f'write the name "{name.path[-1]}" in plain double quotes', "Parser", self.position(name.start)
+            )
+        return edits

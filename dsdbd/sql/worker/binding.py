@@ -1,0 +1,200 @@
+"""Binds a statement: translates it, looks up its tables, and rewrites their names to views of the DuckDB instance."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import re
+from collections import Counter
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+import pyarrow as pa
+
+from dsdbd.query import MeasurementSchema, decode_schema
+from dsdbd.sql import protocol
+from dsdbd.sql.answer import SqlError
+from dsdbd.sql.statements.exact_names import rename_identifiers
+from dsdbd.sql.statements.explain import split_explain
+from dsdbd.sql.statements.first_last import ORDERED, has_unordered_call, order_by_time, restore_name
+from dsdbd.sql.statements.newest_rows import edge_rows
+from dsdbd.sql.statements.source import Source
+from dsdbd.sql.statements.statement import Edit, Statement, TableName, edited, folded, nodes
+from dsdbd.sql.tables.dataset import Measurement
+from dsdbd.sql.tables.table import Column, MeasurementTable, columns_of, renamed_columns
+from dsdbd.sql.worker.advice import table_advice
+from dsdbd.sql.worker.catalog_access import table_names, translate_catalog_statement
+from dsdbd.sql.worker.daemon_link import RequestFailed
+from dsdbd.sql.worker.instance import SCHEMA_PREFIX
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from dsdbd.sql.worker.daemon_link import DaemonLink
+    from dsdbd.sql.worker.instance import Instance
+
+_VIEW_SCHEMA = re.compile(rf"\b{SCHEMA_PREFIX}\d+\.")
+
+
+class BoundTable(msgspec.Struct, frozen=True):
+    """A measurement that a statement references."""
+
+    name: TableName
+    measurement: Measurement
+    schema: MeasurementSchema
+    columns: tuple[Column, ...]
+
+    @property
+    def tags(self) -> frozenset[str]:
+        """The tags that are columns."""
+        return frozenset(self.schema.tags - self.schema.fields.keys())
+
+
+class BoundStatement(msgspec.Struct, kw_only=True):
+    """A statement with its tables."""
+
+    explain: str
+    """EXPLAIN with its options, or an empty string."""
+    written: str
+    """The query after all translations. The offsets of ``statement`` and ``edits`` refer to this text."""
+    is_translated: bool
+    """Whether ``written`` differs from the client's text, so that error positions do not apply."""
+    statement: Statement
+    relations: Mapping[str, Any]
+    """The relations of PostgreSQL's catalogs that the statement references, by name."""
+    tables: list[BoundTable]
+    edits: dict[int, Edit]
+    """The edits that replace table names with views, by offset."""
+    order_edits: list[Edit] = []
+    """The edits that order ``first`` and ``last``."""
+    renamed: Mapping[str, str] = {}
+    """The column names that have replaced identifiers, by identifier."""
+
+    @property
+    def all_edits(self) -> list[Edit]:
+        """The edits that turn ``written`` into the query for DuckDB."""
+        return [*self.edits.values(), *self.order_edits]
+
+    @property
+    def text(self) -> str:
+        """The statement for DuckDB."""
+        return self.explain + edited(self.written, self.all_edits)
+
+    def shown_column(self, name: str) -> str:
+        """Return the name that a result column would have without the edits."""
+        return self.shown(restore_name(name) if self.order_edits else name)
+
+    def shown(self, text: str) -> str:
+        """Return a column name or an error message without the names that binding has introduced."""
+        for written, name in self.renamed.items():
+            text = re.sub(rf"(?<!\w){re.escape(name)}(?!\w)", written.replace("\\", r"\\"), text)
+        return _VIEW_SCHEMA.sub("", text) if SCHEMA_PREFIX in text else text
+
+
+class Binder:
+    """Binds one statement. Its methods raise SqlError, RequestFailed and DuckDB's errors."""
+
+    def __init__(self, instance: Instance, daemon: DaemonLink, client: protocol.Client) -> None:
+        self._instance = instance
+        self._daemon = daemon
+        self._client = client
+        self._found: dict[tuple[str, ...], protocol.FoundTable | None] = {}
+
+    def bind(self, text: str) -> BoundStatement:
+        """Return the statement with views for its tables."""
+        explain, query = split_explain(text)
+        written, relations = translate_catalog_statement(query, self._client, self._daemon)
+        bound = self._bind_tables(explain, written, relations, {}, is_translated=written != query)
+        if new_names := renamed_columns([table.columns for table in bound.tables]):
+            edits, used = rename_identifiers(Source(written), new_names, bound.edits.values())
+            if edits:
+                # If the statement also uses a numbered name itself, both spellings mean the same column.
+                restored = {old: new for old, new in used.items() if new.lower() not in bound.statement.columns}
+                bound = self._bind_tables(explain, edited(written, edits), relations, used, is_translated=True)
+                bound.renamed = restored
+        if not bound.statement.functions.isdisjoint(ORDERED):
+            time_columns = {table.name.start: _precise_time(table.columns) for table in bound.tables}
+            bound.order_edits = order_by_time(bound.statement, Source(bound.written), time_columns)
+        if len(bound.statement.tables) == len(bound.tables) == 1:
+            self._daemon.edge = edge_rows(bound.statement.tree, bound.tables[0].tags)
+        return bound
+
+    def find(self, paths: Sequence[tuple[str, ...]]) -> list[protocol.FoundTable | None]:
+        """Return the table for each name, or None if it does not exist."""
+        missing = [path for path in dict.fromkeys(paths) if path not in self._found]
+        self._found.update(zip(missing, self._daemon.find_tables(missing), strict=True))
+        return [self._found[path] for path in paths]
+
+    def _bind_tables(
+        self, explain: str, text: str, relations: Mapping[str, Any], renamed: Mapping[str, str], *, is_translated: bool
+    ) -> BoundStatement:
+        statement, source = self._instance.parse(text), Source(text)
+        names = [name for name in statement.tables if len(name.path) > 1 or name.path[0].lower() not in relations]
+        wanted = statement.columns
+        if has_unordered_call(statement) and not any(node.get("class") == "STAR" for node in nodes(statement.tree)):
+            wanted |= {"time_ns"}
+        tables: list[BoundTable] = []
+        edits: list[Edit] = []
+        views: dict[tuple[str, ...], str] = {}
+        for name, found in zip(names, self.find([name.path for name in names]), strict=True):
+            if found is None:
+                raise self._missing(name, 0 if is_translated else source.position(name.start))
+            if found.policy:
+                (schema,) = decode_schema(found.content).values()
+                measurement = Measurement(found.database, found.policy, found.name)
+                tables.append(BoundTable(name, measurement, schema, columns_of(schema, wanted, renamed)))
+            view = self._measurement_view(tables[-1]) if found.policy else self._system_view(name, found, renamed)
+            edits += source.replace(name, view)
+            for qualifier in (name.path[:-1], *found.qualifiers):
+                views.setdefault((*qualifier, name.path[-1]), view)
+        edits += _qualified_column_edits(statement, source, views)
+        return BoundStatement(
+            explain=explain,
+            written=text,
+            is_translated=is_translated,
+            statement=statement,
+            relations=relations,
+            tables=tables,
+            edits={edit.start: edit for edit in edits},
+        )
+
+    def _measurement_view(self, table: BoundTable) -> str:
+        daemon, key = self._daemon, (table.measurement, table.columns)
+        columns = {f"c{number}": column.name for number, column in enumerate(table.columns)}
+        dataset = functools.partial(MeasurementTable, daemon.read_rows, daemon.note_failure, *key)
+        return self._instance.view(table.name.path[-1], key, columns, dataset)
+
+    def _system_view(self, name: TableName, found: protocol.FoundTable, renamed: Mapping[str, str]) -> str:
+        schema, batches = protocol.decode_rows(found.content)
+        columns = {column: renamed.get(column, column) for column in schema.names}
+        return self._instance.view(
+            name.path[-1], found.content, columns, lambda: pa.Table.from_batches(batches, schema)
+        )
+
+    def _missing(self, name: TableName, position: int) -> SqlError:
+        message = f"Table with name {name.path[-1]} does not exist!"
+        if not self._client.database:
+            message += ' No database is chosen: choose one, or write "database"."public"."table"'
+        else:
+            with contextlib.suppress(RequestFailed):  # the error is certain even if a node is down
+                message += "\n" + table_advice(name.path[-1], table_names(self._daemon))
+        return SqlError(message, "Catalog", position)
+
+
+def _precise_time(columns: Sequence[Column]) -> str:
+    return next((column.name for column in columns if column.role.role == "time_ns"), "time")
+
+
+def _qualified_column_edits(statement: Statement, source: Source, views: Mapping[tuple[str, ...], str]) -> list[Edit]:
+    """Return the edits for references such as ``public.cpu.time``, whose table is now in another schema."""
+    similar = {tuple(map(folded, path)): view for path, view in views.items()}
+    homonyms = Counter(folded(view.partition(".")[2]) for view in set(views.values()))
+    edits = []
+    for column in statement.qualified_columns:
+        for length in range(min(len(column.path) - 1, 3), 1, -1):
+            path = column.path[:length]
+            if view := views.get(path) or similar.get(tuple(map(folded, path))):
+                table = view.partition(".")[2]
+                edits += source.replace(TableName(path, column.start), table if homonyms[folded(table)] == 1 else view)
+                break
+    return edits

@@ -1,0 +1,90 @@
+"""DaemonLink: the requests that a worker sends to the daemon while it runs a statement."""
+
+from __future__ import annotations
+
+import itertools
+import threading
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from dsdbd.query import decode_partial, encode_plan
+from dsdbd.sql import protocol
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from dsdbd.query import PartialResult, SelectPlan
+    from dsdbd.sql.statements.newest_rows import EdgeRows
+    from dsdbd.sql.tables.dataset import Measurement
+
+_Response = TypeVar("_Response")
+
+
+class RequestFailed(Exception):
+    """The daemon could not serve a request. It has retained the reason for the client."""
+
+
+class DaemonLink:
+    """Its methods block, and any of DuckDB's threads may call them."""
+
+    def __init__(self, channel: protocol.Channel) -> None:
+        self._channel = channel
+        self._lock = threading.Lock()
+        self._scans = itertools.count()
+        self._is_open = False
+        self.edge: EdgeRows | None = None
+        """The rows that are sufficient for the statement's only table."""
+        self.failure: Exception | None = None
+        """The first exception of a scan. DuckDB reports it only as a string."""
+
+    def begin_statement(self) -> None:
+        """Forget the previous statement and accept requests."""
+        self.edge, self.failure, self._is_open = None, None, True
+
+    def end_statement(self) -> None:
+        """Wait for a request in progress and reject further requests, which the daemon would no longer read."""
+        with self._lock:
+            self._is_open = False
+
+    def find_tables(self, paths: Sequence[tuple[str, ...]]) -> list[protocol.FoundTable | None]:
+        """Return the table for each name, or None if it does not exist."""
+        return self._request(protocol.FindTables(list(paths)), protocol.Tables)[0].tables if paths else []
+
+    def catalog(self, *, with_tables: bool) -> protocol.Catalog:
+        """Return the objects that the user may see."""
+        return self._request(protocol.ListCatalog(with_tables), protocol.Catalog)[0]
+
+    def read_rows(self, _: Measurement, plan: SelectPlan) -> Iterator[Any]:
+        """Yield the rows of a plan as record batches."""
+        scan = next(self._scans)
+        request: protocol.Request = protocol.OpenScan(scan, encode_plan(self.edge.limit(plan) if self.edge else plan))
+        while True:
+            rows, payload = self._request(request, protocol.Rows)
+            if payload:
+                yield from protocol.decode_rows(payload)[1]
+            if rows.is_last:
+                return
+            request = protocol.ContinueScan(scan)
+
+    def read_aggregates(self, _: Measurement, plan: SelectPlan) -> PartialResult:
+        """Return the partial result of a plan."""
+        payload = self._request(protocol.ReadAggregates(encode_plan(plan)), protocol.Aggregates)[1]
+        return decode_partial(plan, bytes(payload))
+
+    def note_failure(self, error: Exception) -> None:
+        """Record why a scan failed."""
+        self.failure = self.failure or error
+
+    def send_rows(self, payload: Any) -> None:
+        """Send rows of the result that are not the last."""
+        with self._lock:
+            self._channel.send(protocol.Rows(is_last=False), payload)
+
+    def _request(self, request: protocol.Request, kind: type[_Response]) -> tuple[_Response, Any]:
+        with self._lock:
+            if not self._is_open:
+                raise RequestFailed
+            self._channel.send(request)
+            response, payload = self._channel.receive()
+        if not isinstance(response, kind):
+            raise RequestFailed
+        return response, payload

@@ -1,0 +1,106 @@
+"""User-defined SQL functions: the functions of a Python file, which take and return whole Arrow columns."""
+
+from __future__ import annotations
+
+import importlib.abc
+import inspect
+import sys
+import traceback
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from types import FunctionType, ModuleType
+from typing import TYPE_CHECKING, Any
+
+import duckdb
+import msgspec
+
+if TYPE_CHECKING:
+    from dsdbd.sql.protocol import FunctionsSource
+
+_MODULE = "dsdb_functions"
+_TYPES = {"float": "DOUBLE", "int": "BIGINT", "str": "VARCHAR", "bool": "BOOLEAN"}
+"""SQL types by Python type. Any other annotation is the name of an SQL type."""
+
+
+class Function(msgspec.Struct, frozen=True):
+    """A user-defined function. ``parameters`` and ``result`` are SQL types."""
+
+    name: str
+    call: Callable[..., Any]
+    parameters: tuple[str, ...]
+    result: str
+
+
+class Functions(msgspec.Struct, frozen=True):
+    """The functions loaded from one file. ``problem`` is the load error of the file's newest version, if any."""
+
+    found: tuple[Function, ...] = ()
+    problem: str = ""
+
+
+class _Loader(importlib.abc.SourceLoader):
+    """Loads the version of the file that the daemon has read."""
+
+    def __init__(self, source: FunctionsSource) -> None:
+        self._source = source
+
+    def get_filename(self, _: str) -> str:
+        return self._source.path
+
+    def get_data(self, _: str) -> bytes:
+        return self._source.code
+
+
+def load_functions(versions: Sequence[FunctionsSource]) -> Functions:
+    """Return the fully annotated functions of the first version of the file that loads."""
+    problem = ""
+    for source in versions:
+        try:
+            if not source.problem:
+                return Functions(_load(source), problem)
+            problem = problem or f"{source.path}: {source.problem}"
+        except (Exception, SystemExit) as error:
+            problem = problem or f"{source.path}: {_reason(error, source.path)}"
+    return Functions(problem=problem)
+
+
+def _load(source: FunctionsSource) -> tuple[Function, ...]:
+    module = sys.modules[_MODULE] = ModuleType(_MODULE)
+    module.__file__ = source.path
+    _Loader(source).exec_module(module)
+    found = tuple(_functions_in(vars(module)))
+    with duckdb.connect(config={"threads": "1"}) as trial:
+        add_functions(trial, found)
+    return found
+
+
+def add_functions(connection: Any, functions: Iterable[Function]) -> None:
+    """Make them functions of a DuckDB instance. Raises DuckDB's errors, for a type that does not exist."""
+    for one in functions:
+        connection.create_function(one.name, one.call, list(one.parameters), one.result, type="arrow")
+
+
+def _functions_in(names: Mapping[str, Any]) -> list[Function]:
+    found = []
+    for name, value in names.items():
+        is_own = isinstance(value, FunctionType) and value.__module__ == names["__name__"]
+        if not is_own or name.startswith("_"):
+            continue
+        signature = inspect.signature(value)
+        types = [one.annotation for one in signature.parameters.values()]
+        if inspect.Signature.empty not in (*types, signature.return_annotation):
+            # DuckDB would evaluate them as Python.
+            value.__annotations__ = {}
+            found.append(Function(name, value, tuple(map(_type, types)), _type(signature.return_annotation)))
+    return found
+
+
+def _type(annotation: Any) -> str:
+    name = annotation.strip("'\"") if isinstance(annotation, str) else annotation.__name__
+    return _TYPES.get(name, name)
+
+
+def _reason(error: BaseException, path: str) -> str:
+    """What is wrong, with the line of the file."""
+    lines = [frame.lineno for frame in traceback.extract_tb(error.__traceback__) if frame.filename == path]
+    where = f" in line {lines[-1]}" if lines else ""
+    return f"{type(error).__name__}{where}: {error}"

@@ -1,0 +1,149 @@
+"""Instance: one in-memory DuckDB database, without access to files, the network or its own settings."""
+
+from __future__ import annotations
+
+import functools
+import itertools
+import warnings
+from collections.abc import Callable, Hashable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+import duckdb
+
+from dsdbd.sql.answer import SqlError
+from dsdbd.sql.catalog.functions import DEFINITIONS
+from dsdbd.sql.statements.statement import quoted
+from dsdbd.sql.worker.duckdb_errors import sql_error
+from dsdbd.sql.worker.functions import Functions, add_functions
+from dsdbd.sql.worker.parsing import parse
+
+if TYPE_CHECKING:
+    from dsdbd.sql.answer import Dialect
+    from dsdbd.sql.protocol import InstanceLimits
+    from dsdbd.sql.statements.statement import Statement
+
+warnings.filterwarnings("ignore", "Arrow output on a DB-API result makes an extra copy")
+Parameters: TypeAlias = Sequence[object] | Mapping[str, object]
+SCHEMA_PREFIX = "dsdb_table_"
+_MAX_CACHED_STATEMENTS = 256
+_MAX_CACHED_CHARS = 4_096
+_MAX_CACHED_VIEWS = 256
+
+
+class Instance:
+    """Runs one statement at a time, for one user."""
+
+    def __init__(self, limits: InstanceLimits, temp_dir: str, dialect: Dialect, functions: Functions) -> None:
+        self.dialect = dialect
+        self.functions = functions
+        self.time_zone = "UTC"
+        self.is_modified = False
+        """Whether a statement has changed state that the next statement could observe."""
+        settings: dict[str, str | bool | int | float | list[str]] = {
+            "threads": str(limits.threads),
+            "memory_limit": f"{limits.memory_bytes}B",
+            "temp_directory": temp_dir if limits.temp_bytes else "",
+            "autoinstall_known_extensions": "false",
+            "autoload_known_extensions": "false",
+            "python_enable_replacements": "false",
+            "preserve_insertion_order": "false",
+        }
+        # DuckDB assumes that each table is tiny, because it cannot get a row count, and would choose nested loop joins.
+        settings |= {f"{join}_join_threshold": "0" for join in ("asof_loop", "nested_loop", "merge")}
+        self._connection = duckdb.connect(":memory:", config=settings)
+        # DuckDB reports this setting but ignores it when it is passed to connect().
+        self._connection.execute(f"SET max_temp_directory_size = '{limits.temp_bytes}B'")
+        self._connection.execute("SET TimeZone = 'UTC'")
+        for definition in DEFINITIONS:
+            self._connection.execute(f"CREATE TEMP {definition}")
+        add_functions(self._connection, functions.found)
+        self._connection.execute("SET enable_external_access = false")
+        self._connection.execute("SET allowed_configs = ['TimeZone']")
+        self._connection.execute("SET lock_configuration = true")
+        self._parser = self._connection.cursor()
+        self._parse_cached = functools.lru_cache(_MAX_CACHED_STATEMENTS)(functools.partial(parse, self._parser))
+        self._numbers = itertools.count()
+        self._views: dict[Hashable, str] = {}
+        """The schema of each view by its key, the least recently used first."""
+
+    def parse(self, text: str) -> Statement:
+        """Return a parsed statement, which the caller must not modify. Raises SqlError unless it only reads."""
+        return self._parse_cached(text) if len(text) <= _MAX_CACHED_CHARS else parse(self._parser, text)
+
+    def set_time_zone(self, name: str) -> None:
+        """Set the time zone of the following statements. Raises SqlError."""
+        if name != self.time_zone:
+            with sql_error(""):
+                self._connection.execute("SET TimeZone = '" + name.replace("'", "''") + "'")
+            self.time_zone = name
+
+    def view(self, name: str, key: Hashable, columns: Mapping[str, str], table: Callable[[], Any]) -> str:
+        """Return the qualified name of a view of an Arrow table or dataset, and create the view if it is not cached.
+
+        Each view has its own schema, so that it can have the ``name`` that the statement uses, whatever that is.
+        ``columns`` maps the column names of the table to the column names of the view.
+        """
+        key = name, key, *columns.items()
+        schema = self._views.pop(key, None)
+        if schema is None:
+            schema = f"{SCHEMA_PREFIX}{next(self._numbers)}"
+            self._connection.register(schema, table())
+            selected = ", ".join(f"{quoted(own)} AS {quoted(shown)}" for own, shown in columns.items())
+            self._connection.execute(
+                f"CREATE SCHEMA {schema}; "  # noqa: S608 - all names are quoted
+                f"CREATE VIEW {schema}.{quoted(name)} AS SELECT {selected} FROM temp.main.{schema}"
+            )
+        self._views[key] = schema
+        return f"{schema}.{quoted(name)}"
+
+    def drop_old_views(self) -> None:
+        """Limit the number of cached views. Call it between statements."""
+        while len(self._views) > _MAX_CACHED_VIEWS:
+            schema = self._views.pop(next(iter(self._views)))
+            self._connection.execute(f"DROP SCHEMA {schema} CASCADE")
+            self._connection.unregister(schema)
+
+    def register(self, name: str, table: Any) -> None:
+        """Make an Arrow table available under a name until ``unregister`` is called."""
+        self._connection.register(name, table)
+
+    def unregister(self, name: str) -> None:
+        """Remove a registered table."""
+        self._connection.unregister(name)
+
+    def run(self, text: str, parameters: Parameters, batch_rows: int) -> Any:
+        """Return an Arrow reader that computes the rows of a statement while they are read. Raises DuckDB's errors."""
+        statement = self._reading(text)
+        try:
+            relation = self._connection.sql(statement, params=parameters or None)
+        except (duckdb.BinderException, duckdb.CatalogException):
+            # This raises the same error with its position in the statement.
+            self._connection.execute(statement, parameters or None)
+            raise
+        return relation.to_arrow_reader(batch_rows)
+
+    def run_small(self, text: str, parameters: Parameters, batch_rows: int) -> Any:
+        """Like ``run``. The statement starts faster, but its rows are copied once more."""
+        return self._connection.execute(self._reading(text), parameters or None).to_arrow_reader(batch_rows)
+
+    def column_names(self, text: str, parameters: Parameters) -> list[str]:
+        """Return the names of a statement's columns. Raises DuckDB's errors."""
+        names: list[str] = self._connection.sql(self._reading(text), params=parameters or None).columns
+        return names
+
+    def describe(self, text: str, samples: Mapping[str, object]) -> Any:
+        """Return the Arrow schema of a statement's rows, given a value for each parameter. Raises DuckDB's errors."""
+        parameters: Any = list(samples.values()) if all(map(str.isdecimal, samples)) else dict(samples)
+        return self._connection.sql(self._reading(text), params=parameters or None).limit(0).to_arrow_table().schema
+
+    def close(self) -> None:
+        """Free the instance's memory and temporary files."""
+        self._parser.close()
+        self._connection.close()
+
+    def _reading(self, text: str) -> Any:
+        """Return the parsed form that DuckDB will execute. It checks the text again, because it has been rewritten."""
+        match self._connection.extract_statements(text):
+            case [statement] if statement.type in (duckdb.StatementType.SELECT, duckdb.StatementType.EXPLAIN):
+                return statement
+        raise SqlError("the statement is refused: SQL only reads", "Permission")

@@ -1,0 +1,75 @@
+"""Parses a statement with DuckDB's parser, and rejects everything except queries with allowed table functions."""
+
+from __future__ import annotations
+
+from typing import Any, NoReturn
+
+import duckdb
+import msgspec
+
+from dsdbd.sql.answer import SqlError
+from dsdbd.sql.statements.statement import Statement, nodes, read_statement
+from dsdbd.sql.worker.duckdb_errors import sql_error
+
+_QUERY_NODES = frozenset(("SELECT_NODE", "SET_OPERATION_NODE", "RECURSIVE_CTE_NODE", "CTE_NODE"))
+_TABLE_FUNCTIONS = frozenset(
+    (
+        *("generate_series", "json_each", "json_tree", "range", "repeat", "repeat_row", "summary", "unnest"),
+        *("duckdb_functions", "duckdb_keywords", "duckdb_types", "icu_calendar_names", "pg_timezone_names"),
+        *("pragma_collations", "pragma_version"),
+    )
+)
+"""They compute their rows from their arguments or list features of DuckDB. All others can open files, run SQL from a
+string, change the instance or show its internals."""
+
+
+def parse(parser: duckdb.DuckDBPyConnection, text: str) -> Statement:
+    """Return a single query. Raises SqlError for any other text."""
+    found = parser.execute("SELECT json_serialize_sql(?)", [text]).fetchone()
+    tree: dict[str, Any] = msgspec.json.decode(found[0]) if found else {}
+    if tree.get("error"):
+        _reject(parser, text, tree)
+    if len(tree["statements"]) != 1:
+        is_empty = not tree["statements"]
+        raise SqlError("there is no statement" if is_empty else "one statement at a time can be run", "Parser")
+    for node in nodes(tree):
+        _check(node)
+    return read_statement(tree)
+
+
+def _reject(parser: duckdb.DuckDBPyConnection, text: str, tree: dict[str, Any]) -> NoReturn:
+    """Raise the error for a text that has no syntax tree. DuckDB only serializes queries."""
+    with sql_error(text):
+        statements = parser.extract_statements(text)
+    for statement in statements:
+        if statement.type is duckdb.StatementType.MULTI:
+            raise SqlError("PIVOT has to name the values of its column, as in ON host IN ('a', 'b')", "Permission")
+        if statement.type not in (duckdb.StatementType.SELECT, duckdb.StatementType.EXPLAIN):
+            raise _not_reading(statement.type.name)
+    if len(statements) > 1:
+        raise SqlError("one statement at a time can be run", "Parser")
+    raise SqlError(tree["error_message"], tree["error_type"].capitalize())
+
+
+def _check(node: dict[str, Any]) -> None:
+    match node:
+        case {"type": str(kind), "cte_map": _} if kind not in _QUERY_NODES:
+            raise _not_reading(kind.partition("_")[0])
+        case {"type": "TABLE_FUNCTION", "function": function}:
+            name = str(function.get("function_name", "")).lower()
+            if name not in _TABLE_FUNCTIONS:
+                raise SqlError(
+                    f"the table function {name} is not available, because SQL only has access to measurements; "
+                    "generate_series, range, unnest, json_each and json_tree are available",
+                    "Permission",
+                )
+        case {"type": "SHOW_REF", "show_type": "SHOW_SPECIAL" | "SHOW_FROM"}:
+            raise SqlError(
+                "this form of SHOW is not supported; use SHOW TABLES, SHOW SCHEMAS, SHOW "
+                "DATABASES or information_schema",
+                "Not implemented",
+            )
+
+
+def _not_reading(name: str) -> SqlError:
+    return SqlError(f"{name} is refused: SQL only reads; write points through the API", "Permission")

@@ -1,0 +1,87 @@
+"""The main loop of a worker: it receives statements from the daemon and sends their results."""
+
+from __future__ import annotations
+
+import contextlib
+import traceback
+from typing import TYPE_CHECKING
+
+import duckdb
+
+from dsdbd.limits import SQL_WORKER_BUFFER_BYTES
+from dsdbd.sql import protocol
+from dsdbd.sql.answer import SqlError, memory_limit_error
+from dsdbd.sql.parameter_codec import decode_value
+from dsdbd.sql.worker.daemon_link import DaemonLink, RequestFailed
+from dsdbd.sql.worker.functions import Functions, load_functions
+from dsdbd.sql.worker.instance import Instance
+from dsdbd.sql.worker.statement_run import StatementRun
+from dsdbd.system.confinement import limit_memory_growth
+
+if TYPE_CHECKING:
+    import socket
+
+_ADDRESS_SPACE_FACTOR = 4
+"""The daemon enforces the limit on resident memory. The kernel's limit is a backstop, and it has to be higher, because
+allocators reserve more address space than they use."""
+
+
+def serve(link: socket.socket, sandbox_problem: str) -> None:
+    """Serve statements until the daemon closes the socket."""
+    channel = protocol.Channel(link)
+    with contextlib.suppress(EOFError, ConnectionError):
+        setup, _ = channel.receive()
+        assert isinstance(setup, protocol.Setup), "the first message"
+        server = _Server(DaemonLink(channel), setup)
+        limit_memory_growth(_ADDRESS_SPACE_FACTOR * (setup.limits.memory_bytes + SQL_WORKER_BUFFER_BYTES))
+        channel.send(protocol.Ready(server.functions.problem, sandbox_problem))
+        while True:
+            command, _ = channel.receive()
+            assert isinstance(command, protocol.Run | protocol.Describe), "the daemon waits for the end of a statement"
+            channel.send(*server.execute(command))
+
+
+class _Server:
+    """Owns the DuckDB instance, which serves a single user."""
+
+    def __init__(self, daemon: DaemonLink, setup: protocol.Setup) -> None:
+        self._daemon = daemon
+        self._setup = setup
+        self._owner: object = None
+        self.functions: Functions = load_functions(setup.functions)
+        self._instance = Instance(setup.limits, setup.temp_dir, "duckdb", self.functions)
+
+    def execute(self, command: protocol.Command) -> protocol.Frame:
+        """Execute a statement and return the message that ends it."""
+        self._daemon.begin_statement()
+        try:
+            self._switch_to(command.client)
+            with contextlib.closing(StatementRun(self._instance, self._daemon, command.client)) as run:
+                if isinstance(command, protocol.Describe):
+                    return protocol.encode_description(run.describe(command.text))
+                return run.send_rows(command.text, decode_value(command.parameters))
+        except Exception as error:
+            return self._failed(error), b""
+
+    def _switch_to(self, client: protocol.Client) -> None:
+        """Replace the instance and the module of the user-defined functions if another user has used them."""
+        owner = client.user, client.dialect
+        is_used = self._owner not in (None, owner) or self._instance.is_modified
+        if is_used or self._instance.dialect != client.dialect:
+            self._instance.close()
+            if is_used:
+                self.functions = load_functions(self._setup.functions)
+            self._instance = Instance(self._setup.limits, self._setup.temp_dir, client.dialect, self.functions)
+        self._owner = owner
+
+    def _failed(self, error: Exception) -> protocol.Failed:
+        if isinstance(error, RequestFailed):
+            return protocol.Failed(is_from_request=True)
+        if isinstance(error, MemoryError | duckdb.OutOfMemoryException):
+            error = memory_limit_error(self._setup.limits.memory_bytes)
+        elif isinstance(error, RecursionError):
+            error = SqlError("the statement is nested too deeply; use fewer levels", "Too Deep")
+        if not isinstance(error, SqlError):
+            return protocol.Failed(is_fatal=True, traceback="".join(traceback.format_exception(error)))
+        is_fatal = error.kind in ("FATAL", "INTERNAL", "Out of Memory")
+        return protocol.Failed(error.message, error.kind, error.position, is_fatal=is_fatal)

@@ -1,0 +1,151 @@
+"""StatementRun: one statement on a DuckDB instance, from binding to its last row."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import TYPE_CHECKING, Any
+
+import duckdb
+import pyarrow as pa
+
+from dsdbd.limits import MAX_SQL_ROW_BYTES
+from dsdbd.sql import protocol
+from dsdbd.sql.answer import Description, SqlError
+from dsdbd.sql.statements.near_aggregates import column_names
+from dsdbd.sql.statements.statement import written_place
+from dsdbd.sql.worker.binding import Binder
+from dsdbd.sql.worker.description import describe
+from dsdbd.sql.worker.duckdb_errors import to_sql_error
+from dsdbd.sql.worker.pushdown import pushed_down
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from dsdbd.sql.worker.binding import BoundStatement
+    from dsdbd.sql.worker.daemon_link import DaemonLink
+    from dsdbd.sql.worker.instance import Instance, Parameters
+
+BATCH_ROWS = 65_536
+_DUCKDB_ERRORS = (duckdb.Error, OSError, ValueError, pa.ArrowException)
+"""Arrow's reader converts the errors that occur while DuckDB computes rows."""
+
+
+class StatementRun:
+    """Its methods raise SqlError, RequestFailed and MemoryError. Any other exception is a bug."""
+
+    def __init__(self, instance: Instance, daemon: DaemonLink, client: protocol.Client) -> None:
+        self._instance = instance
+        self._daemon = daemon
+        self._client = client
+        self._bound: BoundStatement | None = None
+        self._reader: Any = None
+
+    def describe(self, text: str) -> Description:
+        """Return the parameter types and the result columns of a statement."""
+        with self._translating_errors():
+            bound = self._bind(text)
+            found = describe(bound, self._instance)
+        return Description(found.parameters, self._with_names(found.schema, found.schema.names))
+
+    def send_rows(self, text: str, parameters: Parameters) -> protocol.Frame:
+        """Run a statement and send its rows, except for the last message, which is returned."""
+        with self._translating_errors():
+            bound = self._bind(text)
+            batch, names = self._start(bound, parameters)
+        schema = self._with_names(self._reader.schema, names)
+        payload = None if batch is not None else protocol.encode_rows(schema)
+        while batch is not None:
+            for part in protocol.split_batch(batch):
+                if payload is not None:
+                    self._daemon.send_rows(payload)
+                payload = _encoded(schema, part)
+            # A short batch is usually the last one. Then the statement ends without another message.
+            if batch.num_rows == BATCH_ROWS:
+                self._daemon.send_rows(payload)
+                payload = None
+            with self._translating_errors():
+                batch = self._next_batch()
+        return protocol.Rows(is_last=True), protocol.encode_rows(schema) if payload is None else payload
+
+    def close(self) -> None:
+        """Free what the statement holds."""
+        self._daemon.end_statement()
+        if self._reader is not None:
+            self._reader.close()
+        with contextlib.suppress(duckdb.FatalException):  # it follows an error that discards the worker
+            for name in () if self._bound is None else self._bound.relations:
+                self._instance.unregister(name)
+            self._instance.drop_old_views()
+
+    def _bind(self, text: str) -> BoundStatement:
+        instance = self._instance
+        instance.set_time_zone(self._client.time_zone)
+        bound = self._bound = Binder(instance, self._daemon, self._client).bind(text)
+        instance.is_modified |= "setseed" in bound.statement.functions
+        for name, relation in bound.relations.items():
+            instance.register(name, relation)
+        return bound
+
+    def _start(self, bound: BoundStatement, parameters: Parameters) -> tuple[Any, list[str]]:
+        """Return the first batch, or None, and the column names."""
+        instance = self._instance
+        pushed = pushed_down(bound, instance, self._daemon)
+        if pushed is not None:
+            names = None if bound.explain else column_names(bound.statement.tree)
+            names = names or instance.column_names(bound.text, parameters)
+            try:
+                self._reader = instance.run_small(pushed, parameters, BATCH_ROWS)
+                return self._next_batch(), names
+            except _DUCKDB_ERRORS:
+                # This includes a failed read, which the scan repeats with other owners.
+                self._daemon.failure = None
+        self._reader = instance.run(bound.text, parameters, BATCH_ROWS)
+        return self._next_batch(), self._reader.schema.names
+
+    def _next_batch(self) -> Any:
+        try:
+            return self._reader.read_next_batch()
+        except StopIteration:
+            return None
+
+    def _with_names(self, schema: Any, names: list[str]) -> Any:
+        assert self._bound is not None, "the statement has been bound"
+        shown = map(self._bound.shown_column, names)
+        return pa.schema([field.with_name(name) for field, name in zip(schema, shown, strict=True)])
+
+    @contextlib.contextmanager
+    def _translating_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except _DUCKDB_ERRORS as error:
+            if self._daemon.failure is not None:
+                raise self._daemon.failure from None
+            if isinstance(error, MemoryError):
+                raise
+            raise self._sql_error(error) from error
+
+    def _sql_error(self, error: Exception) -> SqlError:
+        bound = self._bound
+        found = to_sql_error(str(error), "" if bound is None else bound.text)
+        if bound is None:
+            return found
+        message, position = bound.shown(found.message), found.position - len(bound.explain)
+        if (problem := self._instance.functions.problem) and "Function with name" in message:
+            message += f"\nThere is a mistake in [sql] functions-file = {problem}"
+        if bound.order_edits and 'not have a column named "time"' in message:
+            message += (
+                "\nfirst(value) and last(value) are ordered by time. Select that column, or write last(value, t)."
+            )
+        is_known = position > 0 and not bound.is_translated
+        return SqlError(message, found.kind, written_place(bound.written, bound.all_edits, position) if is_known else 0)
+
+
+def _encoded(schema: Any, batch: Any) -> Any:
+    payload = protocol.encode_rows(schema, [batch.rename_columns(schema.names)])
+    if len(payload) > MAX_SQL_ROW_BYTES:
+        raise SqlError(
+            f"a result row is larger than the limit of {MAX_SQL_ROW_BYTES >> 20} MB; return the values "
+            "as separate rows",
+            "Too Large",
+        )
+    return payload

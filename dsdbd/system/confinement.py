@@ -1,0 +1,103 @@
+"""Restrictions that a child process applies to itself: hidden files, a memory ceiling, and exit with its parent.
+
+They use Linux interfaces and do nothing on other systems.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+import resource
+import signal
+import stat
+import struct
+import sys
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+_LIBC = ctypes.CDLL(None, use_errno=True)
+_PR_SET_PDEATHSIG, _PR_SET_NO_NEW_PRIVS = 1, 38
+_CREATE_RULESET, _ADD_RULE, _RESTRICT_SELF = 444, 445, 446
+"""Landlock's system calls, which have the same numbers on all common architectures."""
+_ABI_VERSION, _PATH_BENEATH = 1, 1
+_EXECUTE, _WRITE_FILE, _READ_FILE, _READ_DIR, _TRUNCATE = 1, 2, 4, 8, 1 << 14
+_FILE_RIGHTS = _EXECUTE | _WRITE_FILE | _READ_FILE | _TRUNCATE
+_READ_RIGHTS = _EXECUTE | _READ_FILE | _READ_DIR
+
+
+def make_expendable(parent_pid: int) -> None:
+    """Exit with the parent process, write no core file, and be the first choice of the kernel's OOM killer."""
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    if sys.platform == "linux":
+        _call("prctl", _PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+        with contextlib.suppress(OSError):
+            Path("/proc/self/oom_score_adj").write_text("1000")
+    if os.getppid() != parent_pid:
+        os._exit(0)
+
+
+def limit_memory_growth(max_bytes: int) -> None:
+    """Make allocations fail when the writable address space has grown by ``max_bytes``."""
+    with contextlib.suppress(OSError, ValueError):
+        data_pages = int(Path("/proc/self/statm").read_text().split()[5])
+        limit = data_pages * resource.getpagesize() + max_bytes
+        resource.setrlimit(resource.RLIMIT_DATA, (limit, limit))
+
+
+def hide_files(hidden: Sequence[Path], readable: Sequence[Path], writable: Sequence[Path]) -> str:
+    """Deny this thread and its future threads and children all access to the ``hidden`` files and directories.
+
+    ``readable`` and ``writable`` are exceptions within hidden directories. Return an empty string, or the reason why
+    the kernel cannot do this. The caller also loses access to the memory and the environment of other processes.
+    """
+    if sys.platform != "linux":
+        return "Landlock requires Linux"
+    resolved = {path.resolve() for path in hidden}
+    try:
+        version = _call("syscall", _CREATE_RULESET, None, 0, _ABI_VERSION)
+        all_rights = (1 << (12 + min(version, 3))) - 1
+        ruleset = _call("syscall", _CREATE_RULESET, struct.pack("=Q", all_rights), 8, 0)
+        try:
+            for path in (*_everything_except(resolved), *writable):
+                _allow(ruleset, path, all_rights)
+            for path in map(Path.resolve, readable):
+                if not any(one.is_relative_to(path) for one in resolved):
+                    _allow(ruleset, path, _READ_RIGHTS)
+            _call("prctl", _PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+            _call("syscall", _RESTRICT_SELF, ruleset, 0)
+        finally:
+            os.close(ruleset)
+    except OSError as error:
+        return f"Landlock is not available: {error.strerror}"
+    return ""
+
+
+def _everything_except(hidden: set[Path]) -> Iterator[Path]:
+    """Yield the largest trees that contain no hidden path, because Landlock has no rules that deny access."""
+    parents = {parent for path in hidden for parent in path.parents}
+    for parent in parents:
+        if hidden.isdisjoint((parent, *parent.parents)):
+            with contextlib.suppress(OSError):
+                yield from (path for path in parent.iterdir() if path not in hidden and path not in parents)
+
+
+def _allow(ruleset: int, path: Path, rights: int) -> None:
+    # A path may have disappeared, or be on a file system that Landlock does not govern.
+    with contextlib.suppress(OSError):
+        descriptor = os.open(path, os.O_PATH | os.O_NOFOLLOW)
+        try:
+            is_directory = stat.S_ISDIR(os.fstat(descriptor).st_mode)
+            rule = struct.pack("=Qi", rights if is_directory else rights & _FILE_RIGHTS, descriptor)
+            _call("syscall", _ADD_RULE, ruleset, _PATH_BENEATH, rule, 0)
+        finally:
+            os.close(descriptor)
+
+
+def _call(function: str, *arguments: int | bytes | None) -> int:
+    values = [ctypes.c_long(one) if isinstance(one, int) else one for one in arguments]
+    result: int = getattr(_LIBC, function)(*values)
+    if result < 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))
+    return result
