@@ -14,6 +14,7 @@ from dsdbd.limits import MAX_QUERY_CHARS, MAX_SHOWN_QUERY_CHARS
 from dsdbd.meta.state import lookups
 from dsdbd.sql import protocol
 from dsdbd.sql.answer import Description, SqlAnswer, SqlError
+from dsdbd.sql.catalog import session_view
 from dsdbd.sql.execution.conversation import Conversation
 from dsdbd.sql.execution.execution import Execution
 from dsdbd.sql.execution.lookup import TableLookup
@@ -60,7 +61,7 @@ class SqlEngine:
         Raises SqlError, QueryCancelled, Forbidden, NotFound, Unavailable.
         """
         try:
-            command = protocol.Run(text, _client(session), encode_value(parameters))
+            command = protocol.Run(text, self._client(session), encode_value(parameters))
         except RecursionError as error:
             raise SqlError("a parameter is nested too deeply", "Too Deep") from error
         with contextlib.ExitStack() as stack:
@@ -76,15 +77,24 @@ class SqlEngine:
 
     async def describe(self, text: str, session: SqlSession) -> Description:
         """Return the parameter types and result columns of a statement without running it. Raises like ``run``."""
+        command = protocol.Describe(text, self._client(session))
         with contextlib.ExitStack() as stack:
             execution = await self._begin(text, session, stack)
-            described, payload = await execution.start(protocol.Describe(text, _client(session)))
+            described, payload = await execution.start(command)
         assert isinstance(described, protocol.Described), "the result of Describe"
         return protocol.decode_description(described, payload)
 
     def close(self) -> None:
         """Kill the worker processes."""
         self._pool.close()
+
+    def _client(self, session: SqlSession) -> protocol.Client:
+        """Return what a worker needs to know about a session. Raises NotFound if its database does not exist."""
+        owner = lookups.database(self._node.metadata.state, session.database) if session.database else None
+        view = (
+            session_view(session, (), "") if owner is None else session_view(session, owner.policies, owner.default_rp)
+        )
+        return protocol.Client(session.database, session.user, session.time_zone, session.dialect, view)
 
     async def _begin(self, text: str, session: SqlSession, stack: contextlib.ExitStack) -> Execution:
         """Wait for a worker. Closing ``stack`` ends the statement."""
@@ -93,8 +103,6 @@ class SqlEngine:
             raise RequestError("SQL is switched off on this node: [sql] enabled is false")
         if len(text) > MAX_QUERY_CHARS:
             raise SqlError(f"the statement is longer than the limit of {MAX_QUERY_CHARS} characters", "Too Large")
-        if session.database:
-            lookups.database(self._node.metadata.state, session.database)
         cancelled = Cancellation()
         execution: Execution | None = None
 
@@ -131,12 +139,6 @@ class SqlEngine:
         )
         with watched(self._node, self._queries, running, cancelled):
             yield
-
-
-def _client(session: SqlSession) -> protocol.Client:
-    return protocol.Client(
-        session.database, session.user, session.time_zone, session.search_path, session.dialect, dict(session.settings)
-    )
 
 
 async def _batches(batches: list[Any], execution: Execution) -> AsyncGenerator[Any, None]:

@@ -17,6 +17,7 @@ import pyarrow as pa
 
 from dsdbd.decoding import msgpack_decoder
 from dsdbd.sql.answer import Description, Dialect
+from dsdbd.sql.catalog import SessionView
 
 CHUNK_BYTES = 4 << 20
 """The usual maximum size of the rows in one message. It bounds the daemon's memory for each statement."""
@@ -68,9 +69,8 @@ class Client(msgspec.Struct, frozen=True):
     database: str
     user: str | None
     time_zone: str
-    search_path: tuple[str, ...]
     dialect: Dialect
-    settings: dict[str, str]
+    view: SessionView
 
 
 class Run(_Message, frozen=True):

@@ -21,11 +21,13 @@ def translate_catalog_statement(
     """Return a statement in a form that DuckDB can run, and the catalog relations that it references."""
     if not is_catalog_statement(text):
         return text, {}
-    translation = translate(text, client.database, client.user or "dsdb")
+    translation = translate(text, client.database, client.user or "dsdb", client.view)
     if not translation.relations:
         return translation.text, {}
     catalog = daemon.catalog(with_tables=translation.needs_tables)
-    found = relations(translation.relations, client.database, catalog.databases, _tables(catalog), catalog.users)
+    found = relations(
+        translation.relations, client.database, catalog.databases, _tables(catalog), catalog.users, client.view
+    )
     return translation.text, found
 
 
