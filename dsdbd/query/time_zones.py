@@ -79,6 +79,21 @@ def zone_offsets(name: str, times_ns: Int64s) -> Int64s:
     return result
 
 
+def is_aligned(name: str, first_s: int, last_s: int, step_s: int) -> bool:
+    """Return True if a zone's offsets in a time range, and the times at which they change, are multiples of a step.
+
+    Returns False for an unknown zone.
+    """
+    try:
+        times, offsets = _offset_changes(name, first_s, last_s)
+    except (KeyError, OSError, ValueError):
+        return False
+    first, end = np.searchsorted(times, [first_s, last_s], side="right")
+    times, offsets = times[first - 1 : end], offsets[first - 1 : end]
+    changes = times[1:][offsets[1:] != offsets[:-1]]
+    return not (offsets % step_s).any() and not (changes % step_s).any()
+
+
 def bucket_bounds(
     times_ns: Int64s, interval_ns: int, offset_ns: int, name: str, *, ascending: bool = True
 ) -> tuple[Int64s, Int64s]:

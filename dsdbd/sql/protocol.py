@@ -153,7 +153,7 @@ class ReadAggregates(_Message, frozen=True):
 
 
 class Aggregates(_Message, frozen=True):
-    """The payload is an encoded partial result."""
+    """The payload is an encoded partial result, or empty if the worker has to read the rows."""
 
 
 class RequestFailed(_Message, frozen=True):

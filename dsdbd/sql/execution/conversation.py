@@ -76,7 +76,8 @@ class Conversation:
             case protocol.ContinueScan(scan):
                 return next(self._scans[scan])
             case protocol.ReadAggregates(plan):
-                return protocol.Aggregates(), encode_partial(self._reads.aggregate(decode_plan(plan)))
+                partial = self._reads.aggregate(decode_plan(plan))
+                return protocol.Aggregates(), b"" if partial is None else encode_partial(partial)
         raise ValueError(f"unexpected {type(request).__name__} message from an SQL worker")
 
     def _error(self, failed: protocol.Failed) -> DSDBError:

@@ -51,8 +51,8 @@ class Reads:
         local = self._rows.read_locally(plan, self._cancelled, self._shards)
         yield from self._read_remotely(plan, extents) if local is None else local
 
-    def aggregate(self, plan: SelectPlan) -> PartialResult:
-        """Return the partial result of a plan with aggregates."""
+    def aggregate(self, plan: SelectPlan) -> PartialResult | None:
+        """Return the partial result of a plan with aggregates, or None if the owners cannot compute it."""
         self._check_allowed(plan)
         found = self._rows.aggregate_locally(plan, self._cancelled, self._shards)
         return self.wait(self._rows.aggregate(plan, self._cancelled, self._shards)) if found is None else found

@@ -11,7 +11,7 @@ import pyarrow as pa
 import pyarrow.dataset
 
 from dsdbd.query.logical_plan import MeasurementPlan, SelectPlan, SourcePlan, predicate_to_wire
-from dsdbd.sql.tables.pushed_filter import ScanFilter
+from dsdbd.sql.tables.filter_pushdown import ScanFilter
 
 TIMESTAMP = pa.timestamp("us", "UTC")
 

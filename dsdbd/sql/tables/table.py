@@ -14,7 +14,7 @@ from dsdbd.query.logical_plan import Ref, SelectPlan
 from dsdbd.query.schema import MeasurementSchema
 from dsdbd.sql.statements.statement import folded
 from dsdbd.sql.tables.dataset import TIMESTAMP, Measurement, ScannedDataset, scan_plan
-from dsdbd.sql.tables.pushed_filter import MICROSECOND_NS, TableColumn, scan_filter
+from dsdbd.sql.tables.filter_pushdown import MICROSECOND_NS, TableColumn, scan_filter
 
 _TAG = pa.dictionary(pa.int32(), pa.string())
 

@@ -14,10 +14,10 @@ import pyarrow as pa
 from dsdbd.query import MeasurementSchema, decode_schema
 from dsdbd.sql import protocol
 from dsdbd.sql.answer import SqlError
+from dsdbd.sql.pushdown.limit_pushdown import find_limit
 from dsdbd.sql.statements.exact_names import rename_identifiers
 from dsdbd.sql.statements.explain import split_explain
 from dsdbd.sql.statements.first_last import ORDERED, has_unordered_call, order_by_time, restore_name
-from dsdbd.sql.statements.newest_rows import edge_rows
 from dsdbd.sql.statements.source import Source
 from dsdbd.sql.statements.statement import Edit, Statement, TableName, edited, folded, nodes
 from dsdbd.sql.tables.dataset import Measurement
@@ -43,11 +43,6 @@ class BoundTable(msgspec.Struct, frozen=True):
     measurement: Measurement
     schema: MeasurementSchema
     columns: tuple[Column, ...]
-
-    @property
-    def tags(self) -> frozenset[str]:
-        """The tags that are columns."""
-        return frozenset(self.schema.tags - self.schema.fields.keys())
 
 
 class BoundStatement(msgspec.Struct, kw_only=True):
@@ -116,7 +111,7 @@ class Binder:
             time_columns = {table.name.start: _precise_time(table.columns) for table in bound.tables}
             bound.order_edits = order_by_time(bound.statement, Source(bound.written), time_columns)
         if len(bound.statement.tables) == len(bound.tables) == 1:
-            self._daemon.edge = edge_rows(bound.statement.tree, bound.tables[0].tags)
+            self._daemon.limit = find_limit(bound.statement.tree, {one.name.start: one.columns for one in bound.tables})
         return bound
 
     def find(self, paths: Sequence[tuple[str, ...]]) -> list[protocol.FoundTable | None]:

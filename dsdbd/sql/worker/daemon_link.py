@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from dsdbd.query import PartialResult, SelectPlan
-    from dsdbd.sql.statements.newest_rows import EdgeRows
+    from dsdbd.sql.pushdown.limit_pushdown import LimitPushdown
     from dsdbd.sql.tables.dataset import Measurement
 
 _Response = TypeVar("_Response")
@@ -31,14 +31,14 @@ class DaemonLink:
         self._lock = threading.Lock()
         self._scans = itertools.count()
         self._is_open = False
-        self.edge: EdgeRows | None = None
+        self.limit: LimitPushdown | None = None
         """The rows that are sufficient for the statement's only table."""
         self.failure: Exception | None = None
         """The first exception of a scan. DuckDB reports it only as a string."""
 
     def begin_statement(self) -> None:
         """Forget the previous statement and accept requests."""
-        self.edge, self.failure, self._is_open = None, None, True
+        self.limit, self.failure, self._is_open = None, None, True
 
     def end_statement(self) -> None:
         """Wait for a request in progress and reject further requests, which the daemon would no longer read."""
@@ -56,7 +56,7 @@ class DaemonLink:
     def read_rows(self, _: Measurement, plan: SelectPlan) -> Iterator[Any]:
         """Yield the rows of a plan as record batches."""
         scan = next(self._scans)
-        request: protocol.Request = protocol.OpenScan(scan, encode_plan(self.edge.limit(plan) if self.edge else plan))
+        request: protocol.Request = protocol.OpenScan(scan, encode_plan(self.limit.apply(plan) if self.limit else plan))
         while True:
             rows, payload = self._request(request, protocol.Rows)
             if payload:
@@ -65,10 +65,10 @@ class DaemonLink:
                 return
             request = protocol.ContinueScan(scan)
 
-    def read_aggregates(self, _: Measurement, plan: SelectPlan) -> PartialResult:
-        """Return the partial result of a plan."""
+    def read_aggregates(self, _: Measurement, plan: SelectPlan) -> PartialResult | None:
+        """Return the partial result of a plan, or None if the owners cannot compute it."""
         payload = self._request(protocol.ReadAggregates(encode_plan(plan)), protocol.Aggregates)[1]
-        return decode_partial(plan, bytes(payload))
+        return decode_partial(plan, bytes(payload)) if len(payload) else None
 
     def note_failure(self, error: Exception) -> None:
         """Record why a scan failed."""

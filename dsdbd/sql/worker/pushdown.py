@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import functools
 from typing import TYPE_CHECKING
 
-from dsdbd.sql.statements.near_aggregates import near_aggregates
+from dsdbd.sql.pushdown.aggregate_pushdown import find_aggregates
+from dsdbd.sql.pushdown.aggregate_table import AggregateTable, view_columns
 from dsdbd.sql.statements.source import Source
 from dsdbd.sql.statements.statement import edited
-from dsdbd.sql.tables.aggregate_table import AggregateTable
 
 if TYPE_CHECKING:
     from dsdbd.sql.worker.binding import BoundStatement
@@ -17,24 +18,28 @@ if TYPE_CHECKING:
 
 def pushed_down(bound: BoundStatement, instance: Instance, daemon: DaemonLink) -> str | None:
     """Return an equivalent statement over tables of partial aggregates, or None if no SELECT qualifies."""
-    tables = {one.name.start: one for one in bound.tables if all(c.name == c.role.key for c in one.columns if c.ref)}
-    found = near_aggregates(
-        bound.statement.tree,
-        {at: one.schema.fields for at, one in tables.items()},
-        {at: one.tags for at, one in tables.items()},
-        is_utc=instance.time_zone == "UTC",
-    )
+    tables = {one.name.start: one for one in bound.tables}
+    if not bound.statement.functions.isdisjoint(function.name.lower() for function in instance.functions.found):
+        return None  # a user-defined function can have the name of a built-in function
+    found = find_aggregates(bound.statement.tree, {at: one.columns for at, one in tables.items()}, instance.time_zone)
     if not found:
         return None
-    edits = dict(bound.edits)
-    for wanted in found:
-        table = tables[wanted.table_start]
-        # DuckDB examines every column once more for each condition.
-        columns = [column for column in table.columns if column.name.lower() in bound.statement.columns]
-        parts = AggregateTable(daemon.read_aggregates, daemon.note_failure, table.measurement, columns, wanted)
-        key = table.measurement, *columns, wanted.shape
-        view = instance.view(table.name.path[-1], key, parts.names, lambda parts=parts: parts)  # type: ignore[misc]
-        for edit in wanted.edits:
-            edits = {at: one for at, one in edits.items() if not edit.start <= at < edit.start + edit.length}
-        edits |= {edit.start: edit for edit in (*Source(bound.written).replace(table.name, view), *wanted.edits)}
+    edits, source = dict(bound.edits), Source(bound.written)
+    for pushdown in found:
+        table = tables[pushdown.table_start]
+        key = table.measurement, pushdown.parts
+        create = functools.partial(AggregateTable, daemon.read_aggregates, daemon.read_rows, daemon.note_failure, *key)
+        view = instance.view(table.name.path[-1], key, view_columns(pushdown.parts), create)
+        for edit in pushdown.edits:
+            for start in edits.keys() & range(edit.start, edit.start + edit.length):
+                del edits[start]  # the edit of a qualified column name within the replaced text
+        edits |= {edit.start: edit for edit in (*source.replace(table.name, view), *pushdown.edits)}
     return bound.explain + edited(bound.written, [*edits.values(), *bound.order_edits])
+
+
+def keeps_column_names(bound: BoundStatement) -> bool:
+    """Return True if no result column is named after an expression that ``pushed_down`` may have rewritten."""
+    node = bound.statement.tree["statements"][0]["node"]
+    if node["type"] != "SELECT_NODE":
+        return False
+    return all(item["alias"] or item["class"] == "COLUMN_REF" for item in node["select_list"])

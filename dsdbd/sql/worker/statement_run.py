@@ -11,12 +11,11 @@ import pyarrow as pa
 from dsdbd.limits import MAX_SQL_ROW_BYTES
 from dsdbd.sql import protocol
 from dsdbd.sql.answer import Description, SqlError
-from dsdbd.sql.statements.near_aggregates import column_names
 from dsdbd.sql.statements.statement import written_place
 from dsdbd.sql.worker.binding import Binder
 from dsdbd.sql.worker.description import describe
 from dsdbd.sql.worker.duckdb_errors import to_sql_error
-from dsdbd.sql.worker.pushdown import pushed_down
+from dsdbd.sql.worker.pushdown import keeps_column_names, pushed_down
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -91,14 +90,16 @@ class StatementRun:
         instance = self._instance
         pushed = pushed_down(bound, instance, self._daemon)
         if pushed is not None:
-            names = None if bound.explain else column_names(bound.statement.tree)
-            names = names or instance.column_names(bound.text, parameters)
             try:
+                names = (
+                    [] if bound.explain or keeps_column_names(bound) else instance.column_names(bound.text, parameters)
+                )
                 self._reader = instance.run_small(pushed, parameters, BATCH_ROWS)
-                return self._next_batch(), names
+                return self._next_batch(), names or self._reader.schema.names
             except _DUCKDB_ERRORS:
-                # This includes a failed read, which the scan repeats with other owners.
-                self._daemon.failure = None
+                # Unless a read failed, run the original, so that the error message refers to the client's text.
+                if self._daemon.failure is not None:
+                    raise
         self._reader = instance.run(bound.text, parameters, BATCH_ROWS)
         return self._next_batch(), self._reader.schema.names
 

@@ -11,7 +11,7 @@ import pytest
 
 from dsdbd.model.predicate import EVERY_SERIES, AllOf, AnyOf, TagEquals
 from dsdbd.query.logical_plan import FieldLeaf, Lit, Op
-from dsdbd.sql.tables.pushed_filter import ScanFilter, TableColumn, scan_filter
+from dsdbd.sql.tables.filter_pushdown import ScanFilter, TableColumn, scan_filter
 
 COLUMNS = {
     "c0": TableColumn("time"),

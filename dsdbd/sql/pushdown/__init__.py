@@ -1,0 +1,1 @@
+"""The statement forms whose aggregates or row limits can be evaluated by the shard owners."""

@@ -1,0 +1,126 @@
+"""AggregateTable: the partial aggregates that shard owners compute, as a table for DuckDB."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, NamedTuple, TypeAlias
+
+import msgspec
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from dsdbd.query import PartialResult
+from dsdbd.query.execution.aggregate_state import AggregateStates
+from dsdbd.query.logical_plan import CallPlan, SelectPlan
+from dsdbd.sql.pushdown.aggregate_pushdown import BUCKET, ROWS, STATES, PartialAggregates, state_column
+from dsdbd.sql.pushdown.time_steps import steps_are_exact
+from dsdbd.sql.tables.dataset import TIMESTAMP, Measurement, ScannedDataset, scan_plan
+from dsdbd.sql.tables.filter_pushdown import MICROSECOND_NS, ScanFilter, TableColumn, scan_filter
+from dsdbd.sql.tables.table import Column, MeasurementTable, ReadRows
+
+ReadAggregates: TypeAlias = Callable[[Measurement, SelectPlan], PartialResult | None]
+_TIME = Column(BUCKET, TableColumn("time"), TIMESTAMP, None)
+
+
+class _PartColumn(NamedTuple):
+    """``source``: the column of a single point that it derives from. ``state``: empty for the source itself."""
+
+    name: str
+    source: Column
+    state: str = ""
+    position: int | None = None
+
+
+def _columns(parts: PartialAggregates) -> dict[str, _PartColumn]:
+    """Return the columns by their names in the Arrow schema, which are those that MeasurementTable uses."""
+    columns = [_PartColumn(column.name, column) for column in parts.columns]
+    columns += [_PartColumn(BUCKET, _TIME, "bucket"), _PartColumn(ROWS, _TIME, "n")]
+    for position, call in enumerate(parts.calls):
+        columns += [
+            _PartColumn(state_column(position, one), call.column, one, position) for one in STATES[call.function]
+        ]
+    return {f"c{number}": column for number, column in enumerate(columns)}
+
+
+def view_columns(parts: PartialAggregates) -> dict[str, str]:
+    """Return the column names that a rewritten statement uses, by their names in the Arrow schema."""
+    return {key: column.name for key, column in _columns(parts).items()}
+
+
+class AggregateTable(ScannedDataset):
+    """Has one row for each time bucket and each combination of the tags that DuckDB reads.
+
+    If the owners cannot return exact partial results, it has one row for each point instead, which summarizes only
+    that point. The rewritten statement returns the same result in both cases, so it never has to be restarted.
+    """
+
+    def __init__(
+        self,
+        read_aggregates: ReadAggregates,
+        read_rows: ReadRows,
+        on_failure: Callable[[Exception], None],
+        measurement: Measurement,
+        parts: PartialAggregates,
+    ) -> None:
+        self._read = read_aggregates
+        self._measurement = measurement
+        self._parts = parts
+        self._columns = _columns(parts)
+        sources = [column.source for column in self._columns.values()]
+        self._points = MeasurementTable(read_rows, on_failure, measurement, sources)
+        types = [(key, pa.int64() if one.state == "n" else one.source.type) for key, one in self._columns.items()]
+        super().__init__(pa.schema(types), on_failure)
+
+    def batches(self, names: list[str], expression: Any) -> Iterator[Any]:
+        """Yield the given columns of the partial results of the points that pass a filter."""
+        found = scan_filter(expression, {key: column.source.role for key, column in self._columns.items()})
+        if found.min_ns > found.max_ns:
+            return
+        columns = [self._columns[name] for name in names]
+        keys = [column.source for column in columns if not column.state]
+        result = None
+        if found.is_exact and all(key.role.role == "tag" for key in keys):
+            result = self._read(self._measurement, self._plan(found, keys))
+        if result is None or not (result.states is None or self._is_exact(result.states)):
+            for batch in self._points.batches(names, expression):
+                arrays = [_of_points(column, batch[name]) for column, name in zip(columns, names, strict=True)]
+                yield pa.RecordBatch.from_arrays(arrays, names)
+        elif result.states is not None:
+            yield pa.RecordBatch.from_arrays([_of_states(column, keys, result.states) for column in columns], names)
+
+    def _plan(self, found: ScanFilter, tags: Sequence[Column]) -> SelectPlan:
+        return msgspec.structs.replace(
+            scan_plan(self._measurement, found),
+            calls=[CallPlan(call.function, call.column.ref) for call in self._parts.calls if call.column.ref],
+            dimensions=[tag.role.key for tag in tags],
+            interval_ns=self._parts.interval_ns,
+        )
+
+    def _is_exact(self, states: AggregateStates) -> bool:
+        """Return False if a sum overflowed, or a time step can change within a bucket."""
+        for name, column in states.columns.items():
+            if name.endswith(":wraps") and column.values.any():
+                return False
+            if name.endswith(":sum") and not np.isfinite(column.values).all():
+                return False
+        return steps_are_exact(self._parts.zones, int(states.bucket.min()), int(states.bucket.max()))
+
+
+def _of_points(column: _PartColumn, values: Any) -> Any:
+    return pc.is_valid(values).cast(pa.int64()) if column.state == "n" else values
+
+
+def _of_states(column: _PartColumn, tags: Sequence[Column], states: AggregateStates) -> Any:
+    if not column.state:
+        index = tags.index(column.source)
+        texts, codes = states.groups.texts[index], states.groups.codes[index][states.group]
+        absent = np.asarray(pc.equal(texts, ""))
+        return pa.DictionaryArray.from_arrays(pa.array(codes, mask=absent[codes] if absent.any() else None), texts)
+    if column.state == "bucket":
+        return pa.array(states.bucket // MICROSECOND_NS).view(TIMESTAMP)
+    counts = states.columns["n"].values if column.position is None else states.counts(column.position)
+    if column.state == "n":
+        return pa.array(counts)
+    empty = counts == 0
+    return pa.array(states.columns[f"{column.position}:{column.state}"].values, mask=empty if empty.any() else None)

@@ -1,0 +1,179 @@
+"""Recognizes time steps: expressions of ``time`` that are constant within fixed buckets, such as ``time::date``.
+
+Clients write them in many ways: Grafana as ``floor(extract(epoch from time)/300)*300``, Metabase as
+``CAST(time AS date)``. A step truncates a *moment*, which is ``time`` after a few casts, time zone conversions and
+constant shifts. These only move a timestamp, so they map buckets to buckets if the bucket length divides every
+distance. Pure.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Collection
+
+import msgspec
+
+from dsdbd.query.time_zones import SECOND_NS, is_aligned
+from dsdbd.sql.pushdown.table_select import Node, literal, plain_call
+from dsdbd.sql.statements.statement import folded
+
+_DAY_S = 86_400
+_ZONE_STEP_S = 900
+"""Today's UTC offsets, and the times at which they change, are multiples of this. Some historical ones are not."""
+_MAX_CONVERSIONS = 4
+_MAX_SHIFT_S = 31 * _DAY_S
+_MAX_DISTANCE_S = _MAX_CONVERSIONS * _MAX_SHIFT_S + 2 * _DAY_S
+"""The maximum distance between ``time`` and a moment."""
+_MAX_EXACT_EPOCH_S = 2**32
+"""Further from 1970, ``extract(epoch …)`` can round the last microsecond of a bucket up into the next bucket."""
+_FIRST_ALIGNED_YEAR = 1980
+"""Every time zone's offset has been a multiple of ``_ZONE_STEP_S`` since this year."""
+_UTC = frozenset(("UTC", "Etc/UTC"))
+_TIMESTAMP_TYPES = frozenset(("timestamp", "timestamptz", "timestamp with time zone"))
+_PARTS_S = {"second": 1, "minute": 60, "hour": 3600} | dict.fromkeys(
+    ("day", "dayofweek", "dayofyear", "dow", "doy", "isodow", "week", "month", "quarter", "year"), _DAY_S
+)
+_FIXED_UNITS_S = {
+    name: seconds
+    for seconds, names in (
+        (1, "s sec secs second seconds"),
+        (60, "m min mins minute minutes"),
+        (3600, "h hour hours"),
+        (_DAY_S, "d day days"),
+        (7 * _DAY_S, "w week weeks"),
+    )
+    for name in names.split()
+}
+_CALENDAR_UNITS = frozenset(("month", "months", "quarter", "quarters", "year", "years"))
+_INTERVAL = re.compile(r"-?([0-9]{1,9})(?:\.0{1,9})? ?([a-z]{1,8})")
+_MIDNIGHT = re.compile(r"([0-9]{4})-[0-9]{2}-[0-9]{2}(?:[ T]00:00(?::00)?(?:Z|\+00)?)?")
+
+
+class TimeStep(msgspec.Struct, frozen=True):
+    """An expression whose value changes only at multiples of ``seconds`` since 1970.
+
+    This is true if ``column`` is the time column, and ``steps_are_exact`` is true for ``zones``.
+    """
+
+    seconds: int
+    column: Node
+    zones: frozenset[str] = frozenset()
+
+
+def time_step(node: Node, session_zone: str) -> TimeStep | None:
+    """Return the step of an expression, or None if it does not have one of the known forms."""
+    step = _truncation(node, session_zone)
+    if step is None:
+        return None
+    zones = (step.zones | {session_zone}) - _UTC
+    return TimeStep(math.gcd(step.seconds, _ZONE_STEP_S if zones else _DAY_S), step.column, zones)
+
+
+def steps_are_exact(zones: Collection[str], first_ns: int, last_ns: int) -> bool:
+    """Return True if steps in these time zones are constant within each bucket of a time range."""
+    first_s, last_s = first_ns // SECOND_NS - _MAX_DISTANCE_S, last_ns // SECOND_NS + _MAX_DISTANCE_S
+    if max(-first_s, last_s) > _MAX_EXACT_EPOCH_S:
+        return False
+    # DuckDB has its own copy of the time zone database, and builds of that database differ before 1970.
+    return all(first_s >= 0 and is_aligned(zone, first_s, last_s, _ZONE_STEP_S) for zone in zones)
+
+
+def _truncation(node: Node, session_zone: str) -> TimeStep | None:
+    if _cast_type(node) == "date":
+        return _step_of(node["child"], _DAY_S)
+    match plain_call(node):
+        case "date_trunc" | "date_part", [part, moment]:
+            return _step_of(moment, _PARTS_S.get(_part(part), 0))
+        case "date_trunc", [part, moment, zone] if name := literal(zone, "STRING"):
+            return _step_of(moment, _PARTS_S.get(_part(part), 0), name)
+        case "time_bucket", [width, moment]:
+            return _step_of(moment, _width_s(width))
+        case "time_bucket", [width, moment, zone] if name := literal(zone, "STRING"):
+            return _step_of(moment, _width_s(width), name)
+        case "time_bucket", [width, moment, offset] if _shift_s(offset) and _width_s(width):
+            return _step_of(moment, math.gcd(_width_s(width), _shift_s(offset)))
+        case "time_bucket" | "date_bin", [width, moment, origin] if _is_midnight(origin, session_zone):
+            return _step_of(moment, _width_s(width))
+        case "floor", [quotient]:
+            return _floor(quotient)
+        case str(name), [moment] if name in _PARTS_S:
+            return _step_of(moment, _PARTS_S[name])
+    return None
+
+
+def _floor(quotient: Node) -> TimeStep | None:
+    """Recognize ``floor(extract(epoch from time) / 300)``, also with the minute or second instead of the epoch."""
+    match plain_call(quotient):
+        case "/", [dividend, divisor] if (digits := literal(divisor, "INTEGER") or "").isdecimal() and len(digits) < 9:
+            match plain_call(dividend):
+                case "date_part", [part, moment] if _part(part) == "epoch":
+                    return _step_of(moment, int(digits))
+                case "date_part", [part, moment] if _part(part) in ("second", "minute") and int(digits):
+                    return _step_of(moment, math.gcd(int(digits), 60) * _PARTS_S[_part(part)])
+    return None
+
+
+def _step_of(moment: Node, seconds: int, *zones: str) -> TimeStep | None:
+    """Return the step of a moment that is truncated to multiples of ``seconds``; None if ``seconds`` is 0."""
+    for _ in range(_MAX_CONVERSIONS + 1 if seconds else 0):
+        if moment["class"] == "COLUMN_REF":
+            return TimeStep(seconds, moment, frozenset(zones))
+        if _cast_type(moment) in _TIMESTAMP_TYPES:
+            moment = moment["child"]
+            continue
+        match plain_call(moment):
+            case "timezone", [zone, inner] if name := literal(zone, "STRING"):
+                moment, zones = inner, (*zones, name)
+            case "+" | "-", [inner, shift] if _shift_s(shift):
+                moment, seconds = inner, math.gcd(seconds, _shift_s(shift))
+            case _:
+                break
+    return None
+
+
+def _cast_type(node: Node) -> str:
+    """Return the lowercase target type of a cast, or an empty string for other expressions and types with arguments."""
+    match node:
+        case {"class": "CAST", "type_expr": {"type_name": str(name)} as target} if not target.get("children"):
+            return folded(name)
+    return ""
+
+
+def _part(node: Node) -> str:
+    return folded(literal(node, "STRING") or "")
+
+
+def _interval(node: Node) -> tuple[int, str]:
+    """Return the absolute number and the unit of a constant interval; the number is 0 for other expressions."""
+    text = literal(node["child"] if _cast_type(node) == "interval" else node, "STRING")
+    match plain_call(node):
+        case str(name), [number] if name.startswith("to_"):
+            # The parser turns INTERVAL 5 MINUTE into to_minutes(trunc(5::DOUBLE)::BIGINT).
+            match plain_call(number["child"]) if _cast_type(number) in ("bigint", "integer") else None:
+                case "trunc", [inner]:
+                    number = inner
+            number = number["child"] if _cast_type(number) == "double" else number
+            text = f"{literal(number, 'INTEGER', 'STRING')} {name.removeprefix('to_')}"
+    found = _INTERVAL.fullmatch(folded(text or ""))
+    return (int(found[1]), found[2]) if found else (0, "")
+
+
+def _width_s(node: Node) -> int:
+    """Return a number of seconds that divides the length of every bucket of this width, or 0."""
+    number, unit = _interval(node)
+    return _DAY_S if number and unit in _CALENDAR_UNITS else number * _FIXED_UNITS_S.get(unit, 0)
+
+
+def _shift_s(node: Node) -> int:
+    """Return the absolute length of a short constant interval, or 0. A bare string could have another type."""
+    number, unit = _interval(node)
+    seconds = number * _FIXED_UNITS_S.get(unit, 0)
+    return seconds if seconds <= _MAX_SHIFT_S and node["class"] != "CONSTANT" else 0
+
+
+def _is_midnight(origin: Node, session_zone: str) -> bool:
+    """Return True for a constant bucket origin at midnight, in UTC or at an aligned offset from it."""
+    text = literal(origin["child"] if _cast_type(origin) in {"date", *_TIMESTAMP_TYPES} else origin, "STRING")
+    found = _MIDNIGHT.fullmatch(text or "")
+    return found is not None and (session_zone in _UTC or int(found[1]) >= _FIRST_ALIGNED_YEAR)
