@@ -12,7 +12,7 @@ from dsdb_cli.shell.history import holds_secret
 _NAME = r'("(?:\\.|[^"\\])+"|[^\s";]+)'
 _WITH_POLICY = re.compile(
     rf"\s*CREATE\s+DATABASE\s+{_NAME}\s+WITH(?:\s+DURATION\s+(\w+))?(?:\s+REPLICATION\s+(\d+))?"
-    rf"(?:\s+SHARD\s+DURATION\s+(\w+))?\s+NAME\s+{_NAME}\s*;?\s*",
+    rf"(?:\s+SHARD\s+DURATION\s+(\w+))?\s+NAME\s+{_NAME}\s*+;?\s*",
     re.IGNORECASE,
 )
 _POLICY = re.compile(rf"(CREATE RETENTION POLICY {_NAME} ON {_NAME} DURATION \w+)( SHARD DURATION \w+)?")

@@ -28,7 +28,7 @@ from dsdb_cli.importing.text_input import open_text
 from dsdbd.model.line_protocol.grammar import LineProblem, scan_point
 from dsdbd.model.timestamps import PRECISION_NS
 
-_HEADING = re.compile(rb"#+\s*(DDL|DML|CONTEXT-DATABASE|CONTEXT-RETENTION-POLICY)\s*(?::\s*(.*?))?\s*", re.IGNORECASE)
+_HEADING = re.compile(rb"#+\s*(DDL|DML|CONTEXT-DATABASE|CONTEXT-RETENTION-POLICY)\s*+(?::\s*+(.*+))?\s*", re.IGNORECASE)
 _DATABASE = re.compile(r'CREATE\s+DATABASE\s+("(?:\\.|[^"\\])+"|[^\s";]+)', re.IGNORECASE)
 _EXAMINED_LINES = 100
 _STATEMENT = re.compile(rb"(CREATE|ALTER|DROP|GRANT|REVOKE|SET|DELETE|SHOW|KILL|SELECT|UNDROP)\s", re.IGNORECASE)
@@ -101,7 +101,7 @@ class LineFile:
                 self._skip(block[line.start : line.end])
                 start, count, lines = line.end, 0, 0
                 if heading is not None:
-                    self._read_heading(heading[1].upper(), heading[2] or b"")
+                    self._read_heading(heading[1].upper(), (heading[2] or b"").rstrip())
                 elif self._wants(statement := line.text.decode("utf-8", errors="replace")):
                     yield Definition(statement)
                 continue

@@ -23,9 +23,9 @@ KEYWORDS = tuple(_KEYWORD_TEXT.split())
 MAX_NAMES = 1000
 """Names of one kind that are requested and offered; a screen has no room for more."""
 
-_LAST_WORD = re.compile(r'(?:"(?:\\.|[^"\\])*|[^\s,()=;"]*)$')
+_LAST_WORD = re.compile(r'(?<!\\)"(?:\\.|[^"\\])*+$|(?<![^\s,()=;"])[^\s,()=;"]*+$')
 _BARE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*\Z")
-_AFTER = re.compile(r"(\w+)[\s]+\Z")
+_AFTER = re.compile(r"\b(\w++)\s++\Z")
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,13 +30,15 @@ _STATEMENT_FIRST_WORDS = frozenset(word.lower() for word in STATEMENT_WORDS)
 
 # A statement that ends with one of these words contains the next one.
 _AWAITS_STATEMENT = re.compile(
-    r"(?:\b(?:begin|explain|analyze|union|union\s+all|except|intersect)|^sql(?:\s+with\b(?:(?!\bselect\b).)*)?)\s*$",
+    r"(?:\b(?:begin|explain|analyze|union|union\s+all|except|intersect)|^sql(?:\s+with\b(?:(?!\bselect\b).)*+)?)\s*+$",
     re.DOTALL | re.IGNORECASE,
 )
 _BRACKETS = re.compile(r"\([^()]*\)")
 # Strings, names, comments and regular expressions: quotes and brackets inside them open nothing.
+# An unterminated one is matched to its end, so that it is scanned only once.
 _QUOTED = re.compile(
-    r"""'(?:\\.|[^'\\])*'|"(?:\\.|[^"\\])*"|--[^\n]*|/\*.*?\*/|(?:[=!]~|\bfrom)\s*/(?:\\.|[^/\\\n])+/""",
+    r"""'(?:\\.|[^'\\])*+'|"(?:\\.|[^"\\])*+"|--[^\n]*|/\*.*?\*/|(?:[=!]~|\bfrom)\s*+/(?:\\.|[^/\\\n])++/"""
+    r"""|(?P<unterminated>(?:['"]|/\*).*)""",
     re.DOTALL | re.IGNORECASE,
 )
 
@@ -83,7 +85,7 @@ def group_lines(lines: Iterable[str]) -> Iterator[str]:
 
 
 def _continues(pending: str, line: str) -> bool:
-    unquoted = _QUOTED.sub("", pending).rstrip()
+    unquoted = _QUOTED.sub(r"\g<unterminated>", pending).rstrip()
     if (
         "'" in unquoted
         or '"' in unquoted

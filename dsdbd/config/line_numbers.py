@@ -7,8 +7,7 @@ import re
 KeyPath = tuple[str, int | None, str]
 """Section, index in an array of tables (None elsewhere), key; a section's own line has the key ``""``."""
 
-_HEADER = re.compile(r"""\s*(\[\[?)\s*([^\[\]]+?)\s*\]""")
-_QUOTES = re.compile(r"""["']|\s*(?=\.)|(?<=\.)\s*""")
+_HEADER = re.compile(r"""\s*(\[\[?)([^\[\]]++)\]""")
 _KEY = re.compile(r"""\s*(?:["']?([A-Za-z0-9_-]+)["']?\s*\.\s*)?["']?([A-Za-z0-9_-]+)["']?\s*=""")
 
 
@@ -23,7 +22,10 @@ def locate_keys(text: str) -> dict[KeyPath, int]:
     counts: dict[str, int] = {}
     for number, line in enumerate(text.splitlines(), 1):
         if header := _HEADER.match(line):
-            section, index = _QUOTES.sub("", header[2]), None
+            section, index = (
+                ".".join(part.strip() for part in header[2].split(".")).replace('"', "").replace("'", ""),
+                None,
+            )
             if header[1] == "[[":
                 index = counts.get(section, 0)
                 counts[section] = index + 1

@@ -48,7 +48,7 @@ _HOST = re.compile(
     r"(?=.{1,253}\Z)[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,62})(?:\.[A-Za-z0-9_][A-Za-z0-9_-]{0,62})*\.?", re.ASCII
 )
 _SCHEME = re.compile(r"^http://([^/@]*)/?$", re.IGNORECASE)
-_IPV6_IN_BRACKETS = re.compile(r"\[[^\[\]]*:[^\[\]]*:[^\[\]]*\]")
+_IPV6_IN_BRACKETS = re.compile(r"\[[^\[\]:]*+:[^\[\]:]*+:[^\[\]]*+\]")
 _BAD_DURATION = 'not a duration; write a number with a unit, for example "500ms", "10s", "1m30s", "168h" or "7d"'
 _BAD_SIZE = 'not a size; write bytes as a whole number, or a string with k, m or g, for example "25m"'
 
@@ -169,9 +169,13 @@ def join_address(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
+def _without_spaces_around_colons(text: str) -> str:
+    return ":".join(part.strip() for part in text.split(":"))
+
+
 def parse_address(text: str) -> str:
     """A bind address ``host:port``, ``:port``, ``port`` or ``[::1]:port`` in one spelling. Raises ValueError."""
-    address = re.sub(r"\s*:\s*", ":", _SCHEME.sub(r"\1", text.strip()))
+    address = _without_spaces_around_colons(_SCHEME.sub(r"\1", text.strip()))
     if address.isascii() and address.isdigit():
         address = f":{address}"
     return join_address(*split_address(address.removeprefix("*")))
@@ -186,7 +190,7 @@ def parse_join(text: str) -> tuple[str, ...]:
         raise ValueError(
             "square brackets only mark optional words in the guide; leave them out and write dsdb1:8091,dsdb2:8091"
         )
-    text = re.sub(r"\s*:\s*", ":", re.sub(r"^--?join[\s=]+", "", text))
+    text = _without_spaces_around_colons(re.sub(r"^--?join[\s=]+", "", text))
     entries = [entry for entry in re.split(r"[,;\s]+", text) if entry]
     addresses: dict[str, None] = {}
     for entry in entries:

@@ -45,7 +45,7 @@ _PARAMETER = re.compile(r"((?:^|[?&;])(?:p|%[57]0)=)[^&\s\"']+", re.IGNORECASE)
 # Names of secrets in parameters of other programs and proxies.
 _SECRETS = "pass|pwd|token|secret|auth|api[_-]?key"
 _SECRET_WORD = re.compile(_SECRETS)
-_SECRET = re.compile(rf"((?:^|[?&;])[\w.-]*?(?:{_SECRETS})[\w.-]*+=)[^&\s\"']+", re.IGNORECASE)
+_SECRET = re.compile(rf"((?:^|[?&;])(?>[\w.-]*?(?:{_SECRETS}))[\w.-]*+=)[^&\s\"']+", re.IGNORECASE)
 _AUTHORIZATION = re.compile(r"(authorization['\"]?\s*[:=,]).*", _FLAGS)
 # Values that are bound to a statement: any of them may be a password.
 _BOUND = re.compile(r"((?:^|[?&])params=)[^&\s]+", re.IGNORECASE)

@@ -13,7 +13,7 @@ _WORDS = (
     "tijdstip", "dato", "tidspunkt", "czas", "dataora",
 )  # fmt: skip
 _CLOCKS = frozenset({"time", "zeit", "uhrzeit", "hora", "tijd", "heure", "clock", "czas", "localtime"})
-_IN_BRACKETS = re.compile(r"[(\[].*?[)\]]")
+_IN_BRACKETS = re.compile(r"[(\[][^()\[\]]*+[)\]]")
 
 
 def _word(name: str) -> str:

@@ -30,7 +30,7 @@ _LOCK_ENDS = timedelta(minutes=10)
 """A lock that was not renewed for so long, by the clock of the service, belongs to a program that is gone."""
 _TIMEOUT_S = 60.0
 _PIECE_BYTES = 1 << 20
-_AWS_ERROR = re.compile(r"AWS Error ([A-Z_]+).*? operation: (.*?)(?: \(Request ID.*)?", re.DOTALL)
+_AWS_ERROR = re.compile(r"(?>.*?AWS Error )([A-Z_]++)(?>.*? operation: )(.*?)(?: \(Request ID.*)?", re.DOTALL)
 _ADVICE = {
     "NO_SUCH_BUCKET": "there is no such bucket: make it, or correct the name",
     "ACCESS_DENIED": "the credentials do not allow it: let them list, read, write and delete there",
@@ -211,6 +211,6 @@ class BucketFiles(BackupFiles):
         except OSError as error:
             if error.errno is not None:
                 raise
-            found = _AWS_ERROR.search(str(error))
+            found = _AWS_ERROR.fullmatch(str(error))
             reason = str(error) if found is None else _ADVICE.get(found[1], f"{found[1]}: {found[2]}")
             raise ShellError(f"{self.place}: {reason}") from error

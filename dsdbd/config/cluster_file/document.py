@@ -14,10 +14,11 @@ from dsdbd.config.sources import RANK_CLUSTER_FILE, Problem, Source
 from dsdbd.config.toml_file import parse_toml
 from dsdbd.text.typed_toml import meant_toml
 
-_QUOTED = r'"(?:\\.|[^"\\\n])*"'
-_COMMENT = re.compile(rf"({_QUOTED})|//[^\n]*|/\*.*?\*/", re.DOTALL)
+_QUOTED = r'"(?:\\.|[^"\\\n])*+"?'
+"""The closing quote is optional, so that an unterminated string is scanned only once."""
+_COMMENT = re.compile(rf"({_QUOTED}|/\*(?!.*?\*/).*)|//[^\n]*|/\*.*?\*/", re.DOTALL)
 _LAST_COMMA = re.compile(rf"({_QUOTED})|,(?=\s*[}}\]])")
-_JSON_PART = re.compile(rf"(?P<key>{_QUOTED})\s*:|{_QUOTED}|(?P<begin>\{{)|(?P<end>\}})")
+_JSON_PART = re.compile(rf"(?P<key>(?>{_QUOTED}))\s*:|{_QUOTED}|(?P<begin>\{{)|(?P<end>\}})")
 
 
 class Document(msgspec.Struct, frozen=True):

@@ -20,7 +20,7 @@ _READ_BYTES = 32 << 20
 """Of the file: nearly all of it may be about requests, which are left out."""
 _JOURNAL = ("-u", "dsdb", "-o", "cat", "-n", "20000", "--no-pager", "-q")
 _JOURNAL_TIMEOUT_S = 20.0
-_HUMAN_REQUEST = re.compile(r"\[info\s*\].*\[(?:http|query)\]")
+_HUMAN_REQUEST = re.compile(r"(?>.*?\[info\s*\]).*\[(?:http|query)\]")
 
 
 def last_lines(path: Path) -> list[str]:
@@ -62,4 +62,4 @@ def _is_about_request(line: str) -> bool:
         found = json.loads(line) if line.startswith("{") else None
     except ValueError:
         found = None
-    return is_about_request(found) if isinstance(found, dict) else _HUMAN_REQUEST.search(line) is not None
+    return is_about_request(found) if isinstance(found, dict) else _HUMAN_REQUEST.match(line) is not None
