@@ -9,23 +9,19 @@
 
 from __future__ import annotations
 
-import math
+import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
+import pyarrow as pa
+import pyarrow.compute as pc
 from pyspark.sql import datasource as api
 
 import dsdb
 from dsdb.client import Client
 
-_OPERATORS = {
-    api.EqualTo: "=",
-    api.GreaterThan: ">",
-    api.GreaterThanOrEqual: ">=",
-    api.LessThan: "<",
-    api.LessThanOrEqual: "<=",
-}
 _TYPES = {
     "timestamp[us, tz=UTC]": "timestamp",
     "string": "string",
@@ -36,19 +32,20 @@ _TYPES = {
 """Of columns: Spark's name for that of Arrow."""
 _SHARDS = """
 SELECT shard_id, http_addrs FROM system.shards
-WHERE database = current_database() AND retention_policy = $1 AND end_time > $2 AND start_time <= $3
+WHERE database = current_database() AND retention_policy = $1 AND end_time > $2 AND start_time < $3
 """
+_EARLIEST, _LATEST = datetime.min.replace(tzinfo=UTC), datetime.max.replace(tzinfo=UTC)
+_QUOTED = re.compile(r"""'[^']*+'?|"[^"]*+"?""")
+_SUBQUERY = re.compile(r"\bselect\b|\(\s*+(?:from|table)\b", re.IGNORECASE)
 
 
 def register(spark: Any) -> None:
     """Make the format known to a Spark session."""
     spark.dataSource.register(DataSource)
-    # Without it Spark reads a whole measurement for one day of it.
-    spark.conf.set("spark.sql.python.filterPushdown.enabled", "true")
 
 
 class DataSource(api.DataSource):  # type: ignore[misc]
-    """The format ``dsdb``. Its options are the arguments of ``dsdb.connect`` and ``Client.write``."""
+    """The format ``dsdb``. Its options are listed in ``docs/spark.md``."""
 
     @classmethod
     def name(cls) -> str:
@@ -64,7 +61,7 @@ class DataSource(api.DataSource):  # type: ignore[misc]
 
     def reader(self, schema: Any) -> _Reader:
         """Reads the columns of ``schema``."""
-        return _Reader(_Place(self.options), schema.fieldNames())
+        return _Reader(_Place(self.options), schema.fieldNames(), self.options)
 
     def writer(self, schema: Any, overwrite: bool) -> _Writer:
         """Writes rows with the columns of ``schema``. Raises ValueError where they cannot be points."""
@@ -110,29 +107,23 @@ class _Place:
 
 
 class _Reader(api.DataSourceReader):  # type: ignore[misc]
-    """Reads a measurement: a partition for each shard that has times of the wanted range."""
+    """Reads the rows that the options ``since``, ``until`` and ``where`` select, with one partition per shard.
 
-    def __init__(self, place: _Place, columns: Sequence[str]) -> None:
+    ``pushFilters`` is deliberately not implemented. Spark caches the reader of a loaded DataFrame, so the filters of
+    one query would also apply to later queries that have no filters.
+    """
+
+    def __init__(self, place: _Place, columns: Sequence[str], options: Mapping[str, str]) -> None:
         self._place = place
         self._columns = columns
-        self._conditions: list[str] = []
-        self._values: list[object] = []
-        self._first = datetime.min.replace(tzinfo=UTC)
-        self._last = datetime.max.replace(tzinfo=UTC)
-
-    def pushFilters(self, filters: Sequence[Any]) -> Iterator[Any]:  # noqa: N802
-        """Take the filters that SQL can say; returns those that Spark has to apply."""
-        for one in filters:
-            condition = self._condition(one)
-            if not condition:
-                yield one
-                continue
-            self._conditions.append(condition)
-            if getattr(one, "attribute", None) == ("time",):
-                if isinstance(one, api.EqualTo | api.GreaterThan | api.GreaterThanOrEqual):
-                    self._first = max(self._first, one.value)
-                if isinstance(one, api.EqualTo | api.LessThan | api.LessThanOrEqual):
-                    self._last = min(self._last, one.value)
+        self._since, self._until = _timestamp(options, "since"), _timestamp(options, "until")
+        if self._since and self._until and self._since > self._until:
+            raise ValueError(f"since ({self._since}) is later than until ({self._until}); swap the two options")
+        self._where = options.get("where", "").strip()
+        if _SUBQUERY.search(_QUOTED.sub("", self._where)):
+            raise ValueError(
+                "the option where cannot contain a subquery, because each shard is read separately; use a join in Spark"
+            )
 
     def partitions(self) -> list[Any]:
         """The shards, each with its owners."""
@@ -141,7 +132,7 @@ class _Reader(api.DataSourceReader):  # type: ignore[misc]
             policy = self._place.policy or next((name for name, is_default in policies.items() if is_default), "")
             if policy not in policies:
                 raise ValueError(f"there is no retention policy {policy!r}; there are {', '.join(policies)}")
-            shards = client.sql(_SHARDS, policy, self._first, self._last).rows()
+            shards = client.sql(_SHARDS, policy, self._since or _EARLIEST, self._until or _LATEST).rows()
         return [api.InputPartition((shard["shard_id"], shard["http_addrs"])) for shard in shards]
 
     def read(self, partition: Any) -> Iterator[Any]:
@@ -150,30 +141,24 @@ class _Reader(api.DataSourceReader):  # type: ignore[misc]
             return  # Spark's own partition, where there is no shard
         number, owners = partition.value
         first = number % max(len(owners), 1)  # so that each owner is asked for some shards
-        condition = f" WHERE {' AND '.join(self._conditions)}" if self._conditions else ""
-        statement = f"SELECT {', '.join(map(_quoted, self._columns))} FROM {self._place.table}{condition}"  # noqa: S608
         with self._place.connect().of_shard(number, owners[first:] + owners[:first]) as client:
-            yield from client.sql(statement, *self._values).batches()
+            yield from client.sql(self._statement()).batches()
 
-    def _condition(self, one: Any) -> str:
-        match one:
-            case api.Not(child):
-                inner = self._condition(child)
-                return inner and f"NOT ({inner})"
-            case api.IsNull((name,)):
-                return f"{_quoted(name)} IS NULL"
-            case api.IsNotNull((name,)):
-                return f"{_quoted(name)} IS NOT NULL"
-            case api.In((name,), values) if all(map(_is_plain, values)):
-                return f"{_quoted(name)} IN ({', '.join(map(self._parameter, values))})"
-        operator = _OPERATORS.get(type(one))
-        if operator is None or len(one.attribute) > 1 or not _is_plain(one.value):
-            return ""
-        return f"{_quoted(one.attribute[0])} {operator} {self._parameter(one.value)}"
+    def _statement(self) -> str:
+        bounds = ((">=", self._since), ("<", self._until))
+        conditions = [f"time {operator} TIMESTAMPTZ '{bound.isoformat()}'" for operator, bound in bounds if bound]
+        if self._where:
+            # The line break ends a trailing comment.
+            conditions.append(f"({self._where}\n)")
+        where = f" WHERE {' AND '.join(conditions)}" if conditions else ""
+        return f"SELECT {', '.join(map(_quoted, self._columns))} FROM {self._place.table}{where}"  # noqa: S608
 
-    def _parameter(self, value: object) -> str:
-        self._values.append(value)
-        return f"${len(self._values)}"
+
+@dataclass
+class _Written(api.WriterCommitMessage):  # type: ignore[misc]
+    """The timestamps that a partition has written, as Arrow arrays. They are collected only if there are no tags."""
+
+    timestamps: list[Any]
 
 
 class _Writer(api.DataSourceArrowWriter):  # type: ignore[misc]
@@ -184,15 +169,45 @@ class _Writer(api.DataSourceArrowWriter):  # type: ignore[misc]
 
     def write(self, iterator: Iterator[Any]) -> Any:
         """Write the rows of a partition."""
+        written = _Written([])
         with self._place.connect() as client:
             for rows in iterator:
+                if not self._place.tags:
+                    # A copy, which does not keep the other columns in memory.
+                    timestamps = pa.concat_arrays([rows.column(self._place.time).drop_null()])
+                    _check_unique([timestamps])
+                    written.timestamps.append(timestamps)
                 self._place.write(client, rows)
-        return api.WriterCommitMessage()
+        return written
+
+    def commit(self, messages: list[Any]) -> None:
+        """Fail the job if rows of different batches or partitions have overwritten each other."""
+        if timestamps := [array for message in messages for array in message.timestamps]:
+            _check_unique(timestamps)
 
 
-def _is_plain(value: object) -> bool:
-    """Whether a value can be a parameter of SQL."""
-    return isinstance(value, str | int | datetime) or (isinstance(value, float) and math.isfinite(value))
+def _check_unique(timestamps: Sequence[Any]) -> None:
+    """Raise ValueError if a timestamp occurs more than once in the Arrow arrays."""
+    values = pa.chunked_array(timestamps)
+    if duplicates := len(values) - pc.count_distinct(values).as_py():
+        raise ValueError(
+            f"the option tags is not set, so rows with the same timestamp overwrite each other ({duplicates} or more "
+            'rows). List the columns that identify a series, as in option("tags", "host,region"). Rows that were '
+            "already written remain in the measurement; delete them before you run the job again."
+        )
+
+
+def _timestamp(options: Mapping[str, str], name: str) -> datetime | None:
+    """Return the value of a timestamp option in UTC, or None if the option is not set."""
+    if name not in options:
+        return None
+    try:
+        value = datetime.fromisoformat(options[name].strip())
+    except ValueError:
+        raise ValueError(
+            f"the option {name} is not a timestamp: {options[name]!r}; use ISO 8601, such as 2026-01-01T00:00:00Z"
+        ) from None
+    return value.astimezone(UTC) if value.tzinfo else value.replace(tzinfo=UTC)
 
 
 def _quoted(name: str) -> str:

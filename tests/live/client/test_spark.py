@@ -55,7 +55,41 @@ def test_the_job_of_the_manual_runs_without_a_node(spark: Any, cluster: Cluster)
     assert first.write("\n".join(lines), db="telegraf", precision="s", consistency="all").status == 204
     second.kill()
     job = blocks((REPOSITORY / "docs" / "spark.md").read_text(), "python")[0]
-    exec(job.replace("any-node/telegraf", f"{second.address}/telegraf {third.address}"), {})
+    url = f"{second.address}/telegraf {third.address}"
+    exec(job.replace("any-node/telegraf", url).replace("00:00:00Z", "00:00:00+09:00"), {})
     days = first.rows("SELECT p99 FROM cpu_daily GROUP BY host", db="telegraf", epoch="s")
     expected = [[NEW_YEAR_S + day * 24 * HOUR_S, pytest.approx(22.77)] for day in range(HOURS // 24)]
     assert days == expected * 2
+    check_options(url)
+
+
+def check_options(url: str) -> None:
+    """Call the data source as Spark does. This is faster than running a job for each case."""
+    from dsdb.spark import DataSource
+    from pyspark.sql.datasource import EqualTo
+    from pyspark.sql.types import StructType
+
+    schema = StructType().add("time", "timestamp").add("usage_user", "double")
+
+    def read(**options: str) -> list[Any]:
+        reader = DataSource({"url": url, "path": "cpu", **options}).reader(schema)
+        # Spark reuses the reader for later queries, so the reader must leave every filter to Spark.
+        filters = [EqualTo(("host",), "b")]
+        assert list(reader.pushFilters(filters)) == filters
+        return [batch for partition in reader.partitions() for batch in reader.read(partition)]
+
+    one_series = read(
+        since="2026-01-04T22:00", until="2026-01-05T03:00+01:00", where="host = 'a' AND cpu = 'cpu0' -- x"
+    )
+    assert sorted(value for batch in one_series for value in batch["usage_user"].to_pylist()) == [7, 8, 9, 10]
+    assert sum(map(len, read(until="2025-12-31", where="host = 'select' OR true"))) == 4 * 9
+    for options in ({"since": "yesterday"}, {"where": "usage_user > (SELECT avg(usage_user) FROM cpu)"}):
+        with pytest.raises(ValueError, match=f"the option {next(iter(options))}"):
+            read(**options)
+    writer = DataSource({"url": url, "path": "untagged"}).writer(schema, overwrite=False)
+    writer.commit([writer.write(iter([batch])) for batch in one_series] + [writer.write(iter([]))])
+    with pytest.raises(ValueError, match="the option tags is not set"):
+        writer.write(iter(read(since="2026-01-01")))
+    two_partitions = [writer.write(iter(one_series)) for _ in range(2)]
+    with pytest.raises(ValueError, match="the option tags is not set"):
+        writer.commit(two_partitions)
