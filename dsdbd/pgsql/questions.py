@@ -23,11 +23,6 @@ class Questions:
         self._engine = engine
         self._catch_up = catch_up
 
-    @property
-    def others_wait(self) -> bool:
-        """Whether statements wait for a place in the engine."""
-        return self._engine.waiting > 0
-
     async def catch_up(self) -> None:
         """Wait for committed metadata, such as dropped users. Call this before each query. Raises Unavailable."""
         await self._catch_up.catch_up()

@@ -104,16 +104,6 @@ class RowStream:
             await self._end()
             raise
 
-    async def give_way(self) -> None:
-        """End the statement because other statements wait for its slot. Keep its rows if they fit in memory."""
-        try:
-            await self.keep_rest()
-        except Overloaded:
-            message = "the statement ended because others waited while none of its rows was taken"
-            self.fail(PgsqlError(SqlState.CANCELLED, message))
-        except DSDBError:
-            pass  # the next read reports it
-
     def fail(self, error: DSDBError) -> None:
         """Discard the rows in memory. The next read raises ``error``."""
         self._failure = error

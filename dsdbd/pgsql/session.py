@@ -40,8 +40,6 @@ if TYPE_CHECKING:
 log = structlog.get_logger("pgsql")
 _INLINE_CHARS = 2_000
 """Statements and parameters up to this length are parsed on the event loop, in a millisecond or two."""
-_IDLE_S = 1.0
-"""After so long without a message a client does not take the rows of its statements."""
 _UNKNOWN = (0, 705)
 """Types of parameters that the client leaves to the server."""
 
@@ -94,7 +92,7 @@ class Session:
         """Answer messages until the client leaves. Raises ClientGone and ProtocolViolation."""
         try:
             while True:
-                letter, content = await self._next_message()
+                letter, content = await self._link.message()
                 if letter == b"X":
                     return
                 if letter in b"dcf" or (self._skips and letter != b"S"):
@@ -106,16 +104,6 @@ class Session:
                 await self._link.drain()
         finally:
             await self._runner.close_portals(all_of_them=True)
-
-    async def _next_message(self) -> tuple[bytes, bytes]:
-        """The next message; statements of which nobody takes further rows make way meanwhile for those that wait."""
-        while self._runner.running_rows():
-            try:
-                async with asyncio.timeout(_IDLE_S):
-                    return await self._link.message()
-            except TimeoutError:
-                await self._runner.make_way()
-        return await self._link.message()
 
     @contextlib.contextmanager
     def _reporting(self) -> Iterator[None]:

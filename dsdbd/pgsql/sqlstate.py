@@ -27,6 +27,7 @@ READ_ONLY_HINT = (
 class SqlState(StrEnum):
     """Those that DSDB sends."""
 
+    WARNING = "01000"
     CONNECTION_FAILURE = "08006"
     PROTOCOL_VIOLATION = "08P01"
     NOT_SUPPORTED = "0A000"

@@ -195,11 +195,6 @@ class StatementRunner:
         for rows in self.running_rows():
             await rows.keep_rest()
 
-    async def make_way(self) -> None:
-        """End what runs if statements of other clients wait for a place."""
-        for rows in self.running_rows() if self._questions.others_wait else ():
-            await rows.give_way()
-
     def add_portal(self, name: str, portal: Portal, size_bytes: int) -> None:
         """Store a portal with the current settings. Raises PgsqlError."""
         portal.settings = self.settings.for_statement()
@@ -213,6 +208,8 @@ class StatementRunner:
             answer = await self._questions.run(question.text, session, portal.parameters)
         except SqlError as error:
             raise pgsql_error(error, question.offset) from error
+        if answer.warning:
+            self._warn(SqlState.WARNING, answer.warning)
         return RowStream(answer, self._row_memory, self, access.verify)
 
     def _stream(self, batch: Any) -> RowStream:

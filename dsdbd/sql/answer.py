@@ -74,11 +74,14 @@ class Description(msgspec.Struct, frozen=True):
 class SqlAnswer:
     """The rows of a statement, made while they are read; use it with ``async with``, which ends the statement.
 
-    ``schema``: their Arrow schema.
+    ``schema``: their Arrow schema. ``warning`` describes values that the result omits; it is usually empty.
     """
 
-    def __init__(self, schema: Any, batches: AsyncGenerator[Any, None], end: Callable[[], Awaitable[None]]) -> None:
+    def __init__(
+        self, schema: Any, batches: AsyncGenerator[Any, None], end: Callable[[], Awaitable[None]], warning: str = ""
+    ) -> None:
         self.schema = schema
+        self.warning = warning
         self._batches = batches
         self._end = end
 

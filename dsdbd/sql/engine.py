@@ -48,11 +48,6 @@ class SqlEngine:
         threads = node.config.sql.max_concurrent_queries * _THREADS_PER_SLOT
         self._threads = ThreadPoolExecutor(threads, thread_name_prefix="dsdb-sql")
 
-    @property
-    def waiting(self) -> int:
-        """The number of statements that are waiting for a worker."""
-        return self._pool.waiting
-
     async def run(
         self, text: str, session: SqlSession, parameters: Sequence[object] | Mapping[str, object] = ()
     ) -> SqlAnswer:
@@ -66,14 +61,15 @@ class SqlEngine:
             raise SqlError("a parameter is nested too deeply", "Too Deep") from error
         with contextlib.ExitStack() as stack:
             execution = await self._begin(text, session, stack)
-            _, payload = await execution.start(command)
+            rows, payload = await execution.start(command)
+            assert isinstance(rows, protocol.Rows), "the result of Run"
             schema, first_batches = protocol.decode_rows(payload)
             cleanup = stack.pop_all()
 
         async def end() -> None:
             cleanup.close()
 
-        return SqlAnswer(schema, _batches(first_batches, execution), end)
+        return SqlAnswer(schema, _batches(first_batches, execution), end, rows.warning)
 
     async def describe(self, text: str, session: SqlSession) -> Description:
         """Return the parameter types and result columns of a statement without running it. Raises like ``run``."""

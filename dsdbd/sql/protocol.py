@@ -161,9 +161,10 @@ class RequestFailed(_Message, frozen=True):
 
 
 class Rows(_Message, frozen=True):
-    """The payload is an Arrow IPC stream with rows of a scan or of the result."""
+    """The payload is an Arrow IPC stream with rows of a scan or of the result. ``warning`` is for the client."""
 
     is_last: bool
+    warning: str = ""
 
 
 class Described(_Message, frozen=True):

@@ -18,6 +18,7 @@ from pathlib import Path
 
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _PR_SET_PDEATHSIG, _PR_SET_NO_NEW_PRIVS = 1, 38
+_CAPABILITY_VERSION, _FILE_CAPABILITIES = 0x20080522, 0b110
 _CREATE_RULESET, _ADD_RULE, _RESTRICT_SELF = 444, 445, 446
 """Landlock's system calls, which have the same numbers on all common architectures."""
 _ABI_VERSION, _PATH_BENEATH = 1, 1
@@ -66,11 +67,20 @@ def hide_files(hidden: Sequence[Path], readable: Sequence[Path], writable: Seque
                     _allow(ruleset, path, _READ_RIGHTS)
             _call("prctl", _PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
             _call("syscall", _RESTRICT_SELF, ruleset, 0)
+            _drop_capabilities()
         finally:
             os.close(ruleset)
     except OSError as error:
         return f"Landlock is not available: {error.strerror}"
     return ""
+
+
+def _drop_capabilities() -> None:
+    """Leave root only the capabilities that override file permissions. With the others it could bypass Landlock."""
+    header, sets = ctypes.create_string_buffer(struct.pack("=Ii", _CAPABILITY_VERSION, 0)), (ctypes.c_uint32 * 6)()
+    _call("capget", header, sets)
+    if any(sets):  # systemd's filter rejects the call for an account without privileges
+        _call("capset", header, struct.pack("=6I", *(one & _FILE_CAPABILITIES for one in sets[:3]), 0, 0, 0))
 
 
 def _everything_except(hidden: set[Path]) -> Iterator[Path]:
@@ -94,7 +104,7 @@ def _allow(ruleset: int, path: Path, rights: int) -> None:
             os.close(descriptor)
 
 
-def _call(function: str, *arguments: int | bytes | None) -> int:
+def _call(function: str, *arguments: object) -> int:
     values = [ctypes.c_long(one) if isinstance(one, int) else one for one in arguments]
     result: int = getattr(_LIBC, function)(*values)
     if result < 0:

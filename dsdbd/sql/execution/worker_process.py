@@ -18,6 +18,7 @@ from dsdbd.limits import MAX_SQL_ROW_BYTES, SQL_WORKER_BUFFER_BYTES
 from dsdbd.sql import protocol
 from dsdbd.sql.answer import SqlError
 from dsdbd.system.memory import private_memory_bytes
+from dsdbd.version import VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -43,7 +44,7 @@ class WorkerProcess:
         with theirs:
             for end in (self._link, theirs):
                 end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SOCKET_BUFFER_BYTES)
-            arguments = [str(theirs.fileno()), str(os.getpid()), setup.temp_dir, *map(str, hidden)]
+            arguments = [VERSION, str(theirs.fileno()), str(os.getpid()), setup.temp_dir, *map(str, hidden)]
             try:
                 self._process = subprocess.Popen(  # noqa: S603 - a fixed program
                     [sys.executable, "-P", "-m", "dsdbd.sql.worker", *arguments],
@@ -112,6 +113,12 @@ class WorkerProcess:
         self.kill()
         status = self._process.wait()
         cause = signal.strsignal(-status) if status < 0 else f"exit status {status}"
+        if self._idle_bytes is None:
+            return SqlError(
+                f"the SQL worker process failed to start ({cause}); the daemon's log may have the reason. "
+                "If DSDB has been upgraded, restart the node",
+                "Crash",
+            )
         return SqlError(
             f"the SQL worker process terminated while it ran this statement ({cause}); other statements and the stored "
             "data are not affected. If this happens again, simplify the statement",

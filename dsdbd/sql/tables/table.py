@@ -75,6 +75,13 @@ def _typed_columns(schema: MeasurementSchema, wanted: Collection[str]) -> Iterat
                 )
 
 
+def omitted_columns(columns: Sequence[Column], used: Collection[str]) -> list[str]:
+    """Return the unused typed columns of the fields whose main column is among the ``used`` lowercase names."""
+    fields = {one.role.key for one in columns if one.role.role == "field" and one.name.lower() in used}
+    typed = (one for one in columns if one.role.role == "typed" and one.role.key in fields)
+    return [one.name for one in typed if one.name.lower() not in used]
+
+
 def _numbered(columns: Sequence[Column], renamed: Mapping[str, str]) -> tuple[Column, ...]:
     stored = {folded(column.name) for column in columns}
     taken: set[str] = set()

@@ -1,4 +1,7 @@
-"""Starts an SQL worker. The arguments are the socket, the daemon's PID, a temporary directory and the hidden paths."""
+"""Starts an SQL worker.
+
+The arguments are the daemon's version, the socket, the daemon's PID, a temporary directory and the hidden paths.
+"""
 
 from __future__ import annotations
 
@@ -10,11 +13,14 @@ import sys
 from pathlib import Path
 
 from dsdbd.system import confinement
+from dsdbd.version import VERSION
 
 
 def main() -> None:
     """Confine the process, then serve statements until the daemon closes the socket."""
-    descriptor, daemon_pid, temp_dir, *hidden = sys.argv[1:]
+    if sys.argv[1] != VERSION:
+        sys.exit(f"DSDB {VERSION} is installed, but the daemon is version {sys.argv[1]}; restart the daemon")
+    descriptor, daemon_pid, temp_dir, *hidden = sys.argv[2:]
     confinement.make_expendable(int(daemon_pid))
     with contextlib.suppress(OSError):  # on a full disk, only the statements that need temporary files fail
         Path(temp_dir).mkdir(mode=0o700, parents=True)

@@ -19,9 +19,9 @@ from dsdbd.sql.statements.exact_names import rename_identifiers
 from dsdbd.sql.statements.explain import split_explain
 from dsdbd.sql.statements.first_last import ORDERED, has_unordered_call, order_by_time, restore_name
 from dsdbd.sql.statements.source import Source
-from dsdbd.sql.statements.statement import Edit, Statement, TableName, edited, folded, nodes
+from dsdbd.sql.statements.statement import Edit, Statement, TableName, edited, folded, nodes, quoted
 from dsdbd.sql.tables.dataset import Measurement
-from dsdbd.sql.tables.table import Column, MeasurementTable, columns_of, renamed_columns
+from dsdbd.sql.tables.table import Column, MeasurementTable, columns_of, omitted_columns, renamed_columns
 from dsdbd.sql.worker.advice import table_advice
 from dsdbd.sql.worker.catalog_access import table_names, translate_catalog_statement
 from dsdbd.sql.worker.daemon_link import RequestFailed
@@ -74,6 +74,17 @@ class BoundStatement(msgspec.Struct, kw_only=True):
     def text(self) -> str:
         """The statement for DuckDB."""
         return self.explain + edited(self.written, self.all_edits)
+
+    def warning(self) -> str:
+        """Return a warning if the statement reads a field without the columns for its other types."""
+        used = self.statement.columns
+        for table in self.tables:
+            if table.schema.mixed_fields and (omitted := omitted_columns(table.columns, used)):
+                return (
+                    f'a field of "{table.measurement.name}" has had several types, and its column is NULL for values '
+                    f"of another type; these values are in {', '.join(map(quoted, omitted))}"
+                )
+        return ""
 
     def shown_column(self, name: str) -> str:
         """Return the name that a result column would have without the edits."""

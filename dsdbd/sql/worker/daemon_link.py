@@ -74,10 +74,10 @@ class DaemonLink:
         """Record why a scan failed."""
         self.failure = self.failure or error
 
-    def send_rows(self, payload: Any) -> None:
+    def send_rows(self, payload: Any, warning: str) -> None:
         """Send rows of the result that are not the last."""
         with self._lock:
-            self._channel.send(protocol.Rows(is_last=False), payload)
+            self._channel.send(protocol.Rows(is_last=False, warning=warning), payload)
 
     def _request(self, request: protocol.Request, kind: type[_Response]) -> tuple[_Response, Any]:
         with self._lock:

@@ -52,19 +52,22 @@ class StatementRun:
             bound = self._bind(text)
             batch, names = self._start(bound, parameters)
         schema = self._with_names(self._reader.schema, names)
+        warning = bound.warning()
         payload = None if batch is not None else protocol.encode_rows(schema)
         while batch is not None:
             for part in protocol.split_batch(batch):
                 if payload is not None:
-                    self._daemon.send_rows(payload)
+                    self._daemon.send_rows(payload, warning)
                 payload = _encoded(schema, part)
             # A short batch is usually the last one. Then the statement ends without another message.
             if batch.num_rows == BATCH_ROWS:
-                self._daemon.send_rows(payload)
+                self._daemon.send_rows(payload, warning)
                 payload = None
             with self._translating_errors():
                 batch = self._next_batch()
-        return protocol.Rows(is_last=True), protocol.encode_rows(schema) if payload is None else payload
+        return protocol.Rows(is_last=True, warning=warning), protocol.encode_rows(
+            schema
+        ) if payload is None else payload
 
     def close(self) -> None:
         """Free what the statement holds."""
@@ -142,11 +145,10 @@ class StatementRun:
 
 
 def _encoded(schema: Any, batch: Any) -> Any:
-    payload = protocol.encode_rows(schema, [batch.rename_columns(schema.names)])
-    if len(payload) > MAX_SQL_ROW_BYTES:
+    if batch.num_rows == 1 and batch.nbytes > MAX_SQL_ROW_BYTES:
         raise SqlError(
             f"a result row is larger than the limit of {MAX_SQL_ROW_BYTES >> 20} MB; return the values "
             "as separate rows",
             "Too Large",
         )
-    return payload
+    return protocol.encode_rows(schema, [batch.rename_columns(schema.names)])

@@ -125,16 +125,16 @@ def test_clients_that_vanish_leave_their_places(node: Daemon) -> None:
             assert letters(wire.ask("BEGIN; DECLARE c CURSOR FOR SELECT range FROM range(200000); FETCH c")) == "CCTDCZ"
 
 
-def test_clients_that_take_no_rows_make_way_for_others(node: Daemon) -> None:
+def test_idle_cursors_free_their_slots_for_other_clients(node: Daemon) -> None:
     with contextlib.ExitStack() as stack:
         wires = [stack.enter_context(Wire(node)) for _ in range(5)]
-        for wire, count in zip(wires, (10**8, 200_000, 200_000, 200_000, 200_000), strict=True):
+        for wire in wires:
             wire.begin(user="ann", database="d")
-            found = wire.ask(f"BEGIN; DECLARE c CURSOR FOR SELECT range FROM range({count}); FETCH c")
+            found = wire.ask("BEGIN; DECLARE c CURSOR FOR SELECT range FROM range(200000); FETCH c")
             assert letters(found) == "CCTDCZ"
-        assert wires[1].ask("MOVE ALL FROM c")[0] == (b"C", b"MOVE 199999\0")
-        assert "others waited" in fields(wires[0].ask("FETCH c")[-2][1])["M"]
-        # Of its own cursor, too, a session keeps only so much in memory.
+        for wire in wires:
+            assert wire.ask("MOVE ALL FROM c")[0] == (b"C", b"MOVE 199999\0")
+        # The rows that a session retains for its own cursor are limited.
         wires[0].ask("ROLLBACK; BEGIN; DECLARE c CURSOR FOR SELECT range FROM range(100000000); FETCH c")
         assert "close a cursor" in fields(wires[0].ask("SELECT 1")[-2][1])["M"]
 

@@ -48,7 +48,7 @@ _DEFAULT_CHUNK_ROWS = 10_000
 PARTIAL_HEADER = "X-DSDB-Partial"
 """Header of a response that misses shards which could not be read."""
 WARNING_HEADER = "X-DSDB-Warning"
-"""Header with a warning about the request's parameters."""
+"""Header with a warning about the request's parameters or an SQL result."""
 Document = JsonDocument | CsvDocument | MsgpackDocument | ArrowDocument
 
 

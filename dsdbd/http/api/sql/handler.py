@@ -12,6 +12,7 @@ from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.errors import DSDBError, Forbidden, RequestError
 from dsdbd.http.api.block_response import BlockResponse, next_block
 from dsdbd.http.api.influxql.query_tracking import log_statement
+from dsdbd.http.api.influxql.response_stream import WARNING_HEADER
 from dsdbd.http.api.sql.request import CONTENT_TYPES, SqlRequest, read_request
 from dsdbd.http.auth.form_login import FormLogin
 from dsdbd.http.server.client_disconnect import cancel_when_gone
@@ -107,6 +108,8 @@ class SqlHandler:
 
     async def _send(self, asked: SqlRequest, session: SqlSession, document: TableDocument, body: BlockResponse) -> None:
         async with await self._engine.run(asked.text, session, asked.parameters) as answer:
+            if answer.warning:
+                body.headers[WARNING_HEADER] = header_text(answer.warning)
             await body.add(document.begin(answer.schema))
             async for batch in answer:
                 pieces = document.rows(batch)

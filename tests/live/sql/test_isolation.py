@@ -1,0 +1,184 @@
+"""SQL worker processes: a statement cannot harm the daemon or the statements of other users."""
+
+import asyncio
+import os
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from dsdbd.config import load_config
+from dsdbd.coordinator.reads.cancellation import Cancellation
+from dsdbd.sql.execution.worker_pool import WorkerPool
+from tests.live.coordinator.test_running_queries import Stalled
+from tests.live.daemons import Daemon, wait_until
+from tests.live.sql.workers import (
+    ONE_SLOT,
+    OVERRUNS,
+    ask,
+    cancel,
+    computing,
+    crash,
+    overrun,
+    process_fields,
+    traffic,
+    workers,
+)
+
+pytestmark = pytest.mark.slow
+
+ADMIN, GUEST = {"u": "root", "p": "Sesame"}, {"u": "guest", "p": "Sesame"}
+FUNCTIONS = """
+import os
+import pyarrow as pa
+
+remembered = []
+
+def remember(value: str) -> str:
+    remembered.extend(value.to_pylist())
+    return pa.array([",".join(sorted(set(remembered)))] * len(value))
+
+def variable(name: str) -> str:
+    return pa.array([os.environ.get(one, "unset") for one in name.to_pylist()])
+
+def can_open(path: str) -> bool:
+    def attempt(one):
+        try:
+            os.close(os.open(one, os.O_RDONLY))
+        except PermissionError:
+            return False
+        return True
+    return pa.array([attempt(one) for one in path.to_pylist()])
+"""
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    root = tmp_path_factory.mktemp("isolation")
+    (root / "functions.py").write_text(FUNCTIONS)
+    settings = {"sql": [*ONE_SLOT["sql"], f'functions-file = "{root}/functions.py"'], "http": ["auth-enabled = true"]}
+    daemon = Daemon(root, settings=settings, environ={"DSDB_HTTP_SHARED_SECRET": "private"}).start()
+    try:
+        daemon.query("CREATE USER root WITH PASSWORD 'Sesame' WITH ALL PRIVILEGES")
+        daemon.query("CREATE DATABASE d; CREATE USER guest WITH PASSWORD 'Sesame'", **ADMIN)
+        yield daemon
+        assert "Traceback" not in daemon.log
+    finally:
+        daemon.kill()
+
+
+def test_worker_faults_only_fail_their_own_statement(node):
+    with traffic(node, **ADMIN) as written:
+        crash(node, signal.SIGSEGV, **ADMIN)
+        cancel(node, **ADMIN)
+        for text in OVERRUNS:
+            overrun(node, text, **ADMIN)
+    assert ask(node, "SELECT count(*) FROM traffic", db="d", **ADMIN).json["rows"] == [[len(written)]]
+    assert "SQL worker terminated" in node.log
+    wait_until(lambda: len(list((node.root / "data" / ".sql-temp").iterdir())) == 1, "old directories are removed")
+
+
+def test_idle_worker_that_died_is_replaced(node):
+    assert ask(node, "SELECT 1", **ADMIN).status == 200
+    (pid,) = workers(node.process.pid)
+    os.kill(pid, signal.SIGKILL)
+    wait_until(lambda: os.listdir(f"/proc/{pid}/task") == [str(pid)] and not process_fields(pid), "the worker is dead")
+    assert ask(node, "SELECT 1", **ADMIN).json["rows"] == [[1]]
+
+
+def test_no_state_passes_between_users(node):
+    def remembered(value, user):
+        return ask(node, f"SELECT remember('{value}')", **user).json["rows"][0][0]
+
+    assert [remembered("a", GUEST), remembered("b", GUEST), remembered("c", ADMIN)] == ["a", "a,b", "c"]
+    draws = set()
+    for _ in range(2):
+        assert ask(node, "SELECT setseed(0.5)", **GUEST).status == 200
+        draws.add(ask(node, "SELECT random()", **GUEST).json["rows"][0][0])
+    assert len(draws) == 2
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        ("EXPLAIN ANALYZE CREATE MACRO round(x) AS 1", "only reads"),
+        ("/* /* */ EXPLAIN SELECT 1 */ EXPLAIN (ANALYZE) SET TimeZone = 'Asia/Tokyo'", "only reads"),
+        ("EXPLAIN EXPLAIN ANALYZE CREATE TABLE t (a INT)", "Only SELECT"),
+        ("EXPLAIN SELECT 1; CREATE TABLE t (a INT)", "only reads"),
+        ("WITH w AS (INSERT INTO t VALUES (1) RETURNING *) SELECT * FROM w", "only reads"),
+        ("CALL enable_logging()", "only reads"),
+        ("SELECT (SELECT 1 FROM system.main.GLOB('*'))", "glob is not available"),
+        ("DESCRIBE FROM query('SELECT 1')", "query is not available"),
+        ("FROM duckdb_settings()", "not available"),
+        ("FROM duckdb_views", "does not exist"),
+        ("WITH a AS (FROM sqlite_master), sqlite_master AS (SELECT 1) FROM a", "does not exist"),
+        ("SHOW ALL TABLES", "not supported"),
+        ("SELECT 1" + " + 1" * 3000, "limit of 1000 levels"),
+        ("SELECT " + "(SELECT " * 400 + "1" + ")" * 400, "nested"),
+    ],
+    ids=lambda value: value[:40],
+)
+def test_rejected_statements(node, text, reason):
+    response = ask(node, text, **GUEST)
+    assert response.status == 400
+    assert reason in response.json["error"]
+
+
+def test_worker_has_no_access_to_the_files_and_secrets_of_the_daemon(node):
+    assert ask(node, "SELECT variable('DSDB_HTTP_SHARED_SECRET')", **ADMIN).json["rows"] == [["unset"]]
+    if "Landlock" in node.log:
+        pytest.skip("the kernel does not support Landlock")
+    (node.root / "table.csv").touch()
+    (node.root / "link").symlink_to(node.root / "meta")
+    crash(node, signal.SIGKILL, **ADMIN)
+    hidden = ["dsdb.conf", "meta/node.json", "link/node.json", "data", "wal", f"/proc/{node.process.pid}/environ"]
+    found = {name: ask(node, f"SELECT can_open('{node.root / name}')", **ADMIN).json for name in ["table.csv", *hidden]}
+    assert {name: one["rows"][0][0] for name, one in found.items()} == {"table.csv": True} | dict.fromkeys(
+        hidden, False
+    )
+
+
+def test_paused_reader_gets_its_rows_after_it_has_made_way(node):
+    text = "SELECT repeat('x', 100) AS x FROM range(170000)"
+    with Stalled(node.host, node.http_port, text, "/sql", format="csv", **ADMIN) as paused:
+        assert ask(node, "SELECT 1", **GUEST).json["rows"] == [[1]]
+        body, is_complete = paused.rest()
+    assert is_complete
+    assert body.count(b"x") // 100 == 170_000
+
+
+def test_paused_reader_of_a_huge_result_is_cancelled(node):
+    with Stalled(node.host, node.http_port, "FROM range(10000000000)", "/sql", **ADMIN) as paused:
+        assert ask(node, "SELECT 1", **GUEST).json["rows"] == [[1]]
+        body, is_complete = paused.rest()
+    assert not is_complete
+    assert b"its client stopped reading" in body
+
+
+def test_workers_start_on_demand_and_die_with_the_daemon(cluster):
+    daemon = cluster.add(settings=ONE_SLOT).start()
+    daemon.query("CREATE DATABASE d")
+    assert workers(daemon.process.pid) == []
+    with computing(daemon) as (_, pid):
+        daemon.kill()
+        wait_until(lambda: process_fields(pid) is None, "the worker has exited")
+
+
+def test_idle_workers_are_released(tmp_path):
+    config = load_config(None, {}, base=str(tmp_path))
+
+    async def use_once():
+        before = set(workers(os.getpid()))
+        lease = await WorkerPool(lambda: config, idle_timeout_s=0.01).acquire(None, Cancellation())
+        (pid,) = set(workers(os.getpid())) - before
+        lease.release()
+        await asyncio.to_thread(wait_until, lambda: process_fields(pid) is None, "the worker has exited")
+        return lease.worker.is_alive
+
+    assert asyncio.run(use_once()) is False
+
+
+def test_the_daemon_does_not_load_duckdb():
+    code = "import sys, dsdbd.node, dsdbd.sql.output; print('duckdb' in sys.modules)"
+    assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True).stdout == "False\n"
