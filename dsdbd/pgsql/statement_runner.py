@@ -321,7 +321,9 @@ class StatementRunner:
     async def close_portal(self, name: str) -> None:
         """End a statement, and forget its parameters."""
         portal = self.portals.pop(name)
-        if portal is not None and portal.outcome is not None and portal.outcome.rows is not None:
+        if portal is None or isinstance(portal.command, commands.FetchRows):
+            return  # the rows of FETCH belong to its cursor
+        if portal.outcome is not None and portal.outcome.rows is not None:
             await portal.outcome.rows.close()
 
     async def close_portals(self, *, all_of_them: bool = False) -> None:

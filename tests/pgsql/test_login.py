@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from dsdbd.meta.state import MetaState
+from dsdbd.pgsql.access import Login, LoginExpired
 from dsdbd.pgsql.link import ClientLink
 from dsdbd.pgsql.login import log_in
 from dsdbd.pgsql.sqlstate import PgsqlError
@@ -42,3 +43,12 @@ def test_other_machines_have_to_use_tls_where_the_api_does() -> None:
         assert connect(address, **options) == address
     with pytest.raises(PgsqlError, match="over TLS only"):
         connect("192.0.2.7")
+
+
+def test_a_login_without_a_password_expires_when_authentication_becomes_required() -> None:
+    auth: Any = Anybody()
+    login = Login(auth, MetaState, None, "d", "")
+    login.verify()
+    auth.enabled = True
+    with pytest.raises(LoginExpired, match="authentication is now required"):
+        login.verify()

@@ -107,34 +107,8 @@ def formatted(arguments: list[str]) -> str:
     return f"concat({', '.join(parts)})"
 
 
-_TO_CHAR = {
-    "YYYY": "%Y", "YY": "%y", "HH24": "%H", "HH12": "%I", "HH": "%I", "AM": "%p", "PM": "%p", "MI": "%M", "MS": "%g",
-    "US": "%f", "SS": "%S", "Month": "%B", "Mon": "%b", "MM": "%m", "DDD": "%j", "DD": "%d", "Day": "%A", "Dy": "%a",
-    "IYYY": "%G", "IW": "%V", "TZ": "%Z",
-}  # fmt: skip
-"""What stands for parts of a time in ``to_char``, and in DuckDB's ``strftime``."""
-
-
-def _to_char() -> str:
-    """The format of ``to_char`` as that of ``strftime``: every part is found in one pass, the longest first."""
-    words = sorted(_TO_CHAR, key=len, reverse=True)
-    names = ", ".join(f"'{word}': '{_TO_CHAR[word]}'" for word in words)
-    parts = f"regexp_extract_all(format, '{'|'.join(words)}|(?s:.)')"
-    return f"array_to_string(list_transform({parts}, lambda part: coalesce(MAP {{{names}}}[part], part)), '')"
-
-
 DEFINITIONS = (
     "TYPE jsonb AS JSON",
-    (
-        "MACRO to_timestamp(seconds) AS system.main.to_timestamp(seconds), (text, format) AS "
-        "CASE WHEN format LIKE 'YYYY-MM-DD%' THEN CAST(text AS TIMESTAMPTZ) "
-        "ELSE error('to_timestamp knows YYYY-MM-DD HH24:MI:SS.US; for other formats take strptime') END"
-    ),
-    (
-        "MACRO to_date(text, format) AS CASE WHEN format = 'YYYY-MM-DD' THEN CAST(text AS DATE) "
-        "ELSE error('to_date knows YYYY-MM-DD; for other formats take strptime') END"
-    ),
-    f"MACRO to_char(moment, format) AS strftime(moment, {_to_char()})",
     (
         "MACRO date_trunc(part, moment) AS system.main.date_trunc(part, moment), (part, moment, zone) AS "
         "timezone(zone, system.main.date_trunc(part, timezone(zone, moment)))"

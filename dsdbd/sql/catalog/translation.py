@@ -9,8 +9,9 @@ import msgspec
 import re2
 
 from dsdbd.sql.catalog.arrays import rewrite_arrays
-from dsdbd.sql.catalog.contents import OF_TABLES
+from dsdbd.sql.catalog.contents import OF_SESSION, OF_TABLES
 from dsdbd.sql.catalog.definitions import column_types, definitions
+from dsdbd.sql.catalog.fixed import FIXED
 from dsdbd.sql.catalog.functions import FUNCTIONS, NAMES_OF, TYPES, call, formatted, lookup, lookup_oid
 from dsdbd.sql.catalog.names import INFORMATION_SCHEMA, KEYWORDS, PG_CATALOG, quoted, string_literal
 from dsdbd.sql.catalog.pieces import Pieces
@@ -56,7 +57,11 @@ class Translation(msgspec.Struct, frozen=True):
     @property
     def needs_tables(self) -> bool:
         """Whether ``relations()`` has to know the tables of the database."""
-        return any(name.rpartition(".")[2] in OF_TABLES for name in self.relations)
+        # A measurement can hide a relation without rows, such as pg_stat_activity, unless the schema is written.
+        return any(
+            name.rpartition(".")[2] in OF_TABLES or ("." not in name and name not in FIXED and name not in OF_SESSION)
+            for name in self.relations
+        )
 
 
 def is_catalog_statement(text: str) -> bool:

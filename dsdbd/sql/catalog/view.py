@@ -34,13 +34,18 @@ DEFAULT_VIEW = SessionView()
 def session_view(session: SqlSession, policies: Collection[str], default_policy: str) -> SessionView:
     """Return the view of a session, given the retention policies of its database."""
     # The catalogs list the default retention policy as "public", unless another retention policy has that name.
-    alias = default_policy if PUBLIC in policies else PUBLIC
-    path = [alias if name == default_policy else name for name in session.search_path] or [alias]
+    alias = default_policy if PUBLIC in policies and default_policy else PUBLIC
+    known = {name: name for name in (*_BUILT_IN, *policies)}
+    if default_policy:
+        known[default_policy] = alias
+    # As in the table lookup, a name that does not exist may match a schema that differs only in case.
+    similar = {name.lower(): schema for name, schema in known.items()} if session.search_path else {}
+    path = (known.get(name) or similar.get(name.lower()) for name in session.search_path or [alias])
     current = {
         "dsdb.dialect": session.dialect,
         "is_superuser": "on" if session.is_admin else "off",
         "session_authorization": session.user or "",
         "TimeZone": session.time_zone,
     }
-    schemas = tuple(name for name in dict.fromkeys(path) if name in policies or name in _BUILT_IN)
+    schemas = tuple(dict.fromkeys(filter(None, path)))
     return SessionView(schemas, {**SETTINGS, **current, **session.settings})

@@ -13,6 +13,7 @@ from dsdbd.sql.worker.advice import advice
 _END = "\n"
 """After it DuckDB's messages advise."""
 _MARKER = "\n\nLINE "
+_FORMAT_ERROR = "Python exception occurred while executing the UDF: FormatError: "
 _LIMITS = (
     "the statement needs more than its part of [sql] max-memory and max-temp-size ({}); "
     "read a shorter time or fewer columns, or raise them"
@@ -32,6 +33,8 @@ def to_sql_error(message: str, text: str) -> SqlError:
     """The error for a message such as ``Binder Error: no such column``, which may quote a line of the statement."""
     sentence, _, quoted = message.partition(_MARKER)
     kind, separator, rest = sentence.partition(" Error: ")
+    if rest.startswith(_FORMAT_ERROR):
+        rest = rest.removeprefix(_FORMAT_ERROR).partition("\n\nAt:")[0]
     if kind == "Out of Memory":
         # DuckDB goes on with advice that cannot be followed here.
         rest = _LIMITS.format(rest.partition("\n")[0].rstrip("."))

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import duckdb
 
 from dsdbd.sql.answer import SqlError
+from dsdbd.sql.catalog.formatting.macros import add_formatting_functions
 from dsdbd.sql.catalog.functions import DEFINITIONS
 from dsdbd.sql.statements.statement import quoted
 from dsdbd.sql.worker.duckdb_errors import sql_error
@@ -56,6 +57,7 @@ class Instance:
         self._connection.execute("SET TimeZone = 'UTC'")
         for definition in DEFINITIONS:
             self._connection.execute(f"CREATE TEMP {definition}")
+        add_formatting_functions(self._connection)
         add_functions(self._connection, functions.found)
         self._connection.execute("SET enable_external_access = false")
         self._connection.execute("SET allowed_configs = ['TimeZone']")
