@@ -122,7 +122,7 @@ def measure_connections(port: int, runs: int) -> None:
         begin_s = time.perf_counter()
         psycopg.connect(f"host=127.0.0.1 port={port} dbname=telegraf user=anna").close()
         times.append((time.perf_counter() - begin_s) * 1e3)
-    print_line(f"connecting with psycopg: {statistics.median(times):.1f} ms, before DuckDB is loaded {times[0]:.1f} ms")
+    print_line(f"connecting with psycopg: {statistics.median(times):.1f} ms, the first time {times[0]:.1f} ms")
 
 
 def main() -> None:

@@ -1,9 +1,10 @@
 """Compares the speed of this checkout with another commit.
 
-    python -m benchmarks.versions [--commit b1a06ce] [--only cpu tsbs household measurements]
+    python -m benchmarks.versions [--commit b1a06ce] [--only cpu tsbs sql household measurements]
 
 The part "cpu" measures the CPU time of bulk writes, small writes and small queries. The other parts measure the
-latency of the queries of benchmarks.tsbs and benchmarks.household. A ratio above 1 means that this checkout is slower.
+latency of the queries of benchmarks.tsbs and benchmarks.household; "sql" sends the TSBS queries as SQL and needs
+version 0.2.0 or newer. A ratio above 1 means that this checkout is slower.
 
 Both daemons run all the time and are measured in turn, so that other load on the machine affects both. The other
 commit is installed into a temporary directory first, with its compiled modules.
@@ -26,6 +27,7 @@ from benchmarks._cluster import cpu_s, print_line
 from benchmarks._program import end_servers_when_terminated
 from benchmarks.household.data import MONDAY_NS, WEEK_S, bodies_by_time
 from benchmarks.household.questions import Question, household_questions, measurements_questions
+from benchmarks.sql import in_sql
 from benchmarks.tsbs.client import Connection
 from benchmarks.tsbs.generator import START_NS, Workload, cpu_bodies
 from benchmarks.tsbs.processes import files
@@ -152,6 +154,7 @@ class Suite(NamedTuple):
 
     bodies: Iterable[Body]
     statements: dict[str, list[str]]
+    route: str = "/query"
 
 
 def tsbs_suite() -> Suite:
@@ -159,6 +162,14 @@ def tsbs_suite() -> Suite:
     workload = Workload(_HOSTS, 8_640)
     statements = {kind: [one.influxql for one in queries(kind, workload, _MAX_RUNS)] for kind in KINDS}
     return Suite(cpu_bodies(workload, _ROWS), statements)
+
+
+def sql_suite() -> Suite:
+    """Return the TSBS suite in SQL, and a statement without a table."""
+    workload = Workload(_HOSTS, 8_640)
+    statements = {kind: [in_sql(one) for one in queries(kind, workload, _MAX_RUNS)] for kind in KINDS}
+    constants = [f"SELECT {number}" for number in range(_MAX_RUNS)]
+    return Suite(cpu_bodies(workload, _ROWS), {"a constant": constants, **statements}, "/sql")
 
 
 def household_suite(items: int, weeks: int, points_a_week: int, questions: Sequence[Question] = ()) -> Suite:
@@ -178,6 +189,7 @@ def household_suite(items: int, weeks: int, points_a_week: int, questions: Seque
 
 SUITES: dict[str, Callable[[], Suite]] = {
     "tsbs": tsbs_suite,
+    "sql": sql_suite,
     "household": lambda: household_suite(400, 156, 14),
     "measurements": lambda: household_suite(10_000, 1, 10, measurements_questions()),
 }
@@ -198,7 +210,7 @@ def compare_latency(cluster: Cluster, environ: dict[str, str], suite: Suite, bud
         old_s, new_s = (cpu_s(daemon) - began_s for daemon, began_s in zip(daemons, before_s, strict=True))
         print_line(f"CPU time for import and compaction: {old_s:.2f} s, now {new_s:.2f} s; {new_s / old_s:.3f}")
         for name, statements in suite.statements.items():
-            old_ms, new_ms = _latencies_ms(connections, statements, budget_s)
+            old_ms, new_ms = _latencies_ms(connections, suite.route, statements, budget_s)
             print_line(f"{name}: {old_ms:.3f} ms, now {new_ms:.3f} ms; {new_ms / old_ms:.3f}")
 
 
@@ -209,12 +221,14 @@ def _wait_for_compaction(daemons: Sequence[Daemon]) -> None:
         time.sleep(_QUIET_S)
 
 
-def _latencies_ms(connections: Sequence[Connection], statements: Sequence[str], budget_s: float) -> list[float]:
+def _latencies_ms(
+    connections: Sequence[Connection], route: str, statements: Sequence[str], budget_s: float
+) -> list[float]:
     """Send each statement to both daemons until the time budget is used; return the median of each daemon."""
     taken_ms: list[list[float]] = [[], []]
     deadline_s = time.perf_counter() + budget_s
     for turn, statement in enumerate(statements):
-        path = f"/query?db=d&q={urllib.parse.quote(statement)}"
+        path = f"{route}?db=d&q={urllib.parse.quote(statement)}"
         for which in _order(turn):
             began_s = time.perf_counter()
             response = connections[which].get(path)
@@ -240,6 +254,8 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as directory:
         environ = install(arguments.commit, Path(directory))
         for name in arguments.only:
+            if name == "sql" and arguments.commit == FIRST_RELEASE:
+                continue
             print_line(f"== {name}")
             with contextlib.closing(Cluster(Path(directory) / name)) as cluster:
                 if name in SUITES:

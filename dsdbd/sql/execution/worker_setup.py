@@ -23,6 +23,9 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("sql")
 _MEMORY_SHARE = 4
+_THREAD_MEMORY_BYTES = 32 << 20
+_MAX_THREADS = 16
+"""Each of DuckDB's threads holds a chunk of scanned rows, and all chunks have to fit into the worker's buffers."""
 _FILE_VARIABLES = (FILE_VARIABLE, "CREDENTIALS_DIRECTORY", "AWS_SHARED_CREDENTIALS_FILE")
 
 
@@ -95,8 +98,9 @@ def _limits(config: Config) -> InstanceLimits:
     total_memory_bytes = min(sql.max_memory_bytes, memory_bytes() // _MEMORY_SHARE)
     # Half of the free space is left for points.
     total_temp_bytes = min(sql.max_temp_size_bytes, space_of(temp_root(config)).free // 2)
+    share_bytes = total_memory_bytes // sql.max_concurrent_queries
     return InstanceLimits(
-        memory_bytes=total_memory_bytes // sql.max_concurrent_queries,
-        threads=max((os.cpu_count() or 1) // 2, 1),
+        memory_bytes=share_bytes,
+        threads=max(min((os.cpu_count() or 1) // 2, share_bytes // _THREAD_MEMORY_BYTES, _MAX_THREADS), 1),
         temp_bytes=total_temp_bytes // sql.max_concurrent_queries,
     )

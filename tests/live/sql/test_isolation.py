@@ -5,6 +5,7 @@ import os
 import signal
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -83,7 +84,9 @@ def test_idle_worker_that_died_is_replaced(node):
     assert ask(node, "SELECT 1", **ADMIN).status == 200
     (pid,) = workers(node.process.pid)
     os.kill(pid, signal.SIGKILL)
-    wait_until(lambda: os.listdir(f"/proc/{pid}/task") == [str(pid)] and not process_fields(pid), "the worker is dead")
+    wait_until(
+        lambda: len(list(Path(f"/proc/{pid}/task").iterdir())) == 1 and not process_fields(pid), "the worker is dead"
+    )
     assert ask(node, "SELECT 1", **ADMIN).json["rows"] == [[1]]
 
 

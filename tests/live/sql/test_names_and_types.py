@@ -68,7 +68,11 @@ def test_any_name_refers_to_what_is_stored_under_it(node):
 @pytest.mark.parametrize(
     ("text", "names", "rows"),
     [
-        ('SELECT temp, "Temp", temp_1 FROM air ORDER BY time_ns', "temp Temp temp_1", [[20, None, 5], [22, None, None], [None, 99, None]]),
+        (
+            'SELECT temp, "Temp", temp_1 FROM air ORDER BY time_ns',
+            "temp Temp temp_1",
+            [[20, None, 5], [22, None, None], [None, 99, None]],
+        ),
         ("SELECT avg(temp) AS temp, max(Temp) AS high FROM air", "temp high", [[21, 99]]),
         ("SELECT temp FROM (SELECT * FROM (SELECT sum(air.temp) temp FROM air)) ORDER BY temp", "temp", [[42]]),
         ("SELECT temp, n FROM air JOIN floor USING (temp)", "temp n", [[20, 1]]),
@@ -80,16 +84,25 @@ def test_any_name_refers_to_what_is_stored_under_it(node):
         ("WITH floor AS (SELECT temp + 1 AS temp FROM floor) SELECT sum(temp) AS s FROM floor", "s", [[21]]),
         ("WITH a AS (FROM floor), floor AS (SELECT 0 AS n) SELECT a.n FROM a, floor", "n", [[1]]),
         ("SELECT (WITH floor AS (SELECT 5 n) SELECT n FROM floor) + n AS s FROM floor", "s", [[6]]),
-        ("WITH RECURSIVE floor AS (SELECT n FROM floor UNION ALL SELECT n + 1 FROM floor WHERE n < 3) SELECT sum(n)::INT s FROM floor", "s", [[6]]),
+        (
+            "WITH RECURSIVE floor AS (SELECT n FROM floor UNION ALL SELECT n + 1 FROM floor WHERE n < 3) "
+            "SELECT sum(n)::INT s FROM floor",
+            "s",
+            [[6]],
+        ),
         ("SELECT column_name FROM (DESCRIBE week.floor)", "column_name", [["time"], ["temp"]]),
         ("SELECT first(level) f, last(level) l, last(level, time) t FROM tank WHERE level != 8", "f l t", [[1, 9, 9]]),
         ("SELECT last(level) l, last(s) FILTER (level < 5) s FROM tank t", "l s", [[9, "a"]]),
-        ("SELECT s, last(level) AS l FROM (SELECT * FROM tank) GROUP BY s ORDER BY s", "s l", [["a", 8], ["b", 9], ["c", None]]),
+        (
+            "SELECT s, last(level) AS l FROM (SELECT * FROM tank) GROUP BY s ORDER BY s",
+            "s l",
+            [["a", 8], ["b", 9], ["c", None]],
+        ),
         ("SELECT last(level ORDER BY level DESC NULLS FIRST) AS l FROM tank", "l", [[1]]),
         ('SELECT "v::integer" FROM state WHERE v > 2', "v::integer", [[9007199254740993]]),
         ('SELECT count(*) n FROM state WHERE "v::string" = \'off\' OR "v::boolean"', "n", [[2]]),
     ],
-)  # fmt: skip
+)
 def test_statement(node, text, names, rows):
     assert result(node, text) == (names.split(), rows)
 

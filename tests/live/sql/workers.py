@@ -132,7 +132,7 @@ def main():
                 for fault in itertools.islice(itertools.cycle(faults), count):
                     fault()
                     memory_mb.append(private_memory_bytes(node.process.pid) >> 20)
-            files = len(os.listdir(f"/proc/{node.process.pid}/fd"))
+            files = len(list(Path(f"/proc/{node.process.pid}/fd").iterdir()))
         finally:
             node.kill()
     sys.stdout.write(
