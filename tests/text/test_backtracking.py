@@ -12,6 +12,7 @@ import pytest
 
 from dsdbd.config.line_numbers import locate_keys
 from dsdbd.config.values import parse_address, parse_join
+from dsdbd.sql.worker.advice import advice
 from dsdbd.text.redaction import REDACTED, redact
 
 CHARS = 1_000_000
@@ -29,6 +30,7 @@ def long_text(prefix: str, unit: str, suffix: str = "") -> str:
         ("dsdbd.config.cluster_file.document._LAST_COMMA", "findall", ('"', '\\"'), 1),
         ("dsdbd.diagnosis.report.log_file._HUMAN_REQUEST", "match", ("", "[info]"), 0),
         ("dsdbd.query.output.json_indent._TOKENS", "findall", ('"', '\\"'), 1),
+        ("dsdbd.sql.statements.first_last._ADDED_ORDER", "findall", ("", ", coalesce(a"), 0),
         ("dsdb_cli.importing.definitions._WITH_POLICY", "fullmatch", ("CREATE DATABASE d WITH NAME p", " ", "x"), 0),
         ("dsdb_cli.importing.line_file._HEADING", "fullmatch", ("# DML", " ", "x"), 0),
         ("dsdb_cli.importing.line_file._HEADING", "fullmatch", ("# CONTEXT-DATABASE: a", " ", "b"), 1),
@@ -60,3 +62,9 @@ def test_long_configuration_values_are_parsed() -> None:
     for parse, text in ((parse_address, section), (parse_join, long_text("[", ":"))):
         with pytest.raises(ValueError):
             parse(text)
+
+
+def test_advice_is_searched_for_a_long_statement() -> None:
+    assert advice("Parser", "syntax error", long_text("time(", "1"), 1) == ""
+    text = long_text("a IN (", " ", "(b")
+    assert advice("Binder", 'Referenced column "b" not found', text, len(text)) == ""

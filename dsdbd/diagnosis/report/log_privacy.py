@@ -20,10 +20,12 @@ _EVENTS_WITHOUT_STATEMENT = frozenset(
     (
         "SHOW QUERIES is incomplete: a node did not answer",
         "SHOW REPAIRS is incomplete: a node did not answer",
+        "SQL worker terminated",
         "address not served",
         "connection refused",
         "data files cannot be read",
         "functions of SQL cannot be read",
+        "the kernel does not restrict the file access of SQL workers",
     )
 )
 """Events of these loggers that keep their error message."""

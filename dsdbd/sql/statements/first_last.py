@@ -13,7 +13,7 @@ from dsdbd.sql.statements.tokens import Kind
 
 ORDERED = {"first": "argmin", "last": "argmax"}
 """Rarely used aliases of ``arg_min`` and ``arg_max``, so that ``restore_name`` can recognize them."""
-_ADDED_ORDER = re.compile(r', coalesce\((?:"(?:[^"]|"")*+"|[^".]++)\."?time(?:_ns)?(?:_\d+)?"?\)', re.IGNORECASE)
+_ADDED_ORDER = re.compile(r', coalesce\((?:"(?:[^"]|"")*+"|[^".,]++)\."?time(?:_ns)?(?:_\d+)?"?\)', re.IGNORECASE)
 
 
 def has_unordered_call(statement: Statement) -> bool:

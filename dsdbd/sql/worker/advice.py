@@ -6,10 +6,10 @@ import difflib
 import re
 from collections.abc import Iterable
 
-_COMPARED = re.compile(r"(?:[=<>~]|\blike|\bin\s*\([^()]*)\s*$", re.IGNORECASE)
+_COMPARED = re.compile(r"(?:[=<>~]|\blike|\bin\s*\([^()]*+)\s*+$", re.IGNORECASE)
 _COLUMN = re.compile(r'Referenced column "([^"]*)" not found')
 _WORDS = (
-    (re.compile(r"\btime\s*\(\s*\d+\w+\s*\)", re.IGNORECASE), "Groups of time: time_bucket('5 minutes', time)."),
+    (re.compile(r"\btime\s*\(\s*\d\w++\s*\)", re.IGNORECASE), "Groups of time: time_bucket('5 minutes', time)."),
     (re.compile(r"[=!]~\s*/"), "Regular expressions: host ~ 'web.*', or !~ for all others."),
     (re.compile(r"[-+]\s*\d+(?:ns|ms|u|µ|s|m|h|d|w)\b"), "Durations: INTERVAL '1 hour'."),
     (re.compile(r"^\s*SHOW\s+(?:TAG|FIELD|SERIES|RETENTION)\b", re.IGNORECASE), "DESCRIBE cpu lists tags and fields."),

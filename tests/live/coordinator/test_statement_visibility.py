@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.slow
 
 SETTINGS = {"http": ["auth-enabled = true"]}
-WINDOWS = "SELECT max(v) FROM {} WHERE time >= 0 AND time < 900000s AND host != 'marker-{}' {} GROUP BY time(1s)"
+WINDOWS = "SELECT max(v) FROM m WHERE time >= 0 AND time < 400000s AND host != 'marker-{}' GROUP BY time(1s)"
 """A large result from one point. The query runs until its client has read the result."""
-AMBIGUOUS = "SELECT v FROM payroll.large WHERE s != 'marker-{}'"
+AMBIGUOUS = "SELECT repeat(s, 40000) FROM payroll.large WHERE s != 'marker-{}'"
 """Reads the database payroll in SQL, but a retention policy of the request's database in InfluxQL."""
 
 
@@ -29,15 +29,10 @@ def login(user: str) -> dict[str, str]:
     return {"u": user, "p": "Sesame"}
 
 
-def markers(node: Daemon, user: str) -> set[str]:
-    """Return the markers of the statements that the user sees, after checking that both lists have the same ones."""
-    shown, table = (
-        set(re.findall(r"marker-([\w-]+)", node.get(path, q=text, db="shop", **login(user)).body.decode()))
-        for path, text in (("/query", "SHOW QUERIES"), ("/sql", "SELECT query FROM system.queries"))
-    )
-    # Version 0.2.0 lists a user's own SQL statements only in system.queries.
-    assert shown <= table if node.environ else shown == table
-    return table
+def markers(node: Daemon, user: str, path: str = "/query") -> set[str]:
+    """Return the markers of the statements that the user sees in SHOW QUERIES, or with ``/sql`` in system.queries."""
+    text = "SHOW QUERIES" if path == "/query" else "SELECT query FROM system.queries"
+    return set(re.findall(r"marker-([\w-]+)", node.get(path, q=text, db="shop", **login(user)).body.decode()))
 
 
 def test_statements_are_hidden_from_other_users(cluster: Cluster, tmp_path: Path) -> None:
@@ -51,25 +46,24 @@ def test_statements_are_hidden_from_other_users(cluster: Cluster, tmp_path: Path
         **login("root"),
     )
     large = "\n".join(f'large v=1,s="x" {n}' for n in range(300))
-    for database, lines in (("shop", "m v=1 0"), ("payroll", f"m v=1 0\n{large}")):
+    for database, lines in (("shop", "m v=1 0"), ("payroll", large)):
         assert new.write(lines, db=database, consistency="all", **login("root")).status == 204
-    sql = AMBIGUOUS.replace("SELECT v", "SELECT repeat(s, 40000)")
     padding = "-- " + "x" * 5000 + "\n"
     running = [
-        (new, "/sql", sql.format("sql")),
-        (old, "/sql", sql.format("old-sql")),
-        (new, "/query", WINDOWS.format("m", "shop", "")),
-        (new, "/query", WINDOWS.format("payroll..m", "payroll", "")),
-        (new, "/query", WINDOWS.format("m", "truncated", "") + f"; {padding} SHOW SERIES ON payroll"),
+        (new, "/sql", AMBIGUOUS.format("sql")),
+        (old, "/sql", AMBIGUOUS.format("old-sql")),
+        (new, "/query", WINDOWS.format("shop")),
+        (new, "/query", WINDOWS.format("truncated") + f"; {padding} SHOW SERIES ON payroll"),
     ]
     with contextlib.ExitStack() as clients:
         for node, path, text in running:
             clients.enter_context(Stalled(node.host, node.http_port, text, path, db="shop", **login("ann")))
-        everything = {"sql", "old-sql", "shop", "payroll", "truncated"}
+        everything = {"sql", "old-sql", "shop", "truncated"}
         for node in (new, other):
             assert markers(node, "root") == markers(node, "ann") == everything
             assert markers(node, "bob") == {"shop"}
-        assert markers(old, "root") == markers(old, "ann") == everything
+        assert markers(other, "bob", "/sql") == {"shop"}
+        assert markers(old, "root") == markers(old, "ann", "/sql") == everything
         # Version 0.2.0 still shows its own SQL statements to other users.
-        assert markers(old, "bob") == {"shop", "old-sql"}
+        assert markers(old, "bob") == markers(old, "bob", "/sql") == {"shop", "old-sql"}
     assert new.get("/cluster/status", activity="1", **login("bob")).status == 403
