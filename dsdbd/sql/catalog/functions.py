@@ -19,6 +19,15 @@ def lookup(relation: str, key: str) -> str:
     return f"(SELECT lookup_value FROM {relation} WHERE lookup_key = CAST({key} AS VARCHAR))"  # noqa: S608
 
 
+def lookup_each(relation: str, keys: str) -> str:
+    """Return an expression with the value of each key in an array. An unknown key is left as it is."""
+    return (
+        f"CASE WHEN {keys} IS NOT NULL THEN ARRAY(SELECT coalesce(lookup_value, lookup_item) "  # noqa: S608
+        f"FROM unnest(CAST({keys} AS VARCHAR[])) WITH ORDINALITY lookup_items(lookup_item, lookup_index) "
+        f"LEFT JOIN {relation} ON lookup_key = lookup_item ORDER BY lookup_index) END"
+    )
+
+
 def lookup_oid(relation: str, key: str) -> str:
     """The number of a name."""
     return f"CAST({lookup(relation, key)} AS UINTEGER)"

@@ -12,7 +12,7 @@ from dsdbd.sql.catalog.arrays import rewrite_arrays
 from dsdbd.sql.catalog.contents import OF_SESSION, OF_TABLES
 from dsdbd.sql.catalog.definitions import column_types, definitions
 from dsdbd.sql.catalog.fixed import FIXED
-from dsdbd.sql.catalog.functions import FUNCTIONS, NAMES_OF, TYPES, call, formatted, lookup, lookup_oid
+from dsdbd.sql.catalog.functions import FUNCTIONS, NAMES_OF, TYPES, call, formatted, lookup, lookup_each, lookup_oid
 from dsdbd.sql.catalog.names import INFORMATION_SCHEMA, KEYWORDS, PG_CATALOG, quoted, string_literal
 from dsdbd.sql.catalog.pieces import Pieces
 from dsdbd.sql.catalog.session_functions import SESSION_FUNCTIONS, session_call
@@ -300,6 +300,9 @@ class _Translator:
         if kind in NAMES_OF:
             self._has_postgres = True
             text = self._looked_up(kind, operand)
+        elif element in NAMES_OF:
+            self._has_postgres = True
+            text = lookup_each(NAMES_OF[element][0], operand)
         elif kind == "oid":
             text = f"TRY_CAST({operand} AS UINTEGER)"
         elif kind in ("text", "varchar", "name") and self._is_function(operand):
@@ -318,6 +321,10 @@ class _Translator:
         names, oids = NAMES_OF[kind]
         following = self._next_type()
         if operand.startswith(("'", "$")):
+            left, operator, _ = self._pieces.last(3)
+            if operator in ("=", "<>", "!=") and left.startswith(lookup(names, "").partition("WHERE")[0]):
+                # In "column::regtype = 'int4'::regtype" the left side is already a name.
+                return f"coalesce({lookup(names, lookup(oids, operand))}, {operand})"
             return operand if following in ("text", "varchar") else lookup_oid(oids, operand)
         if following == "oid":
             return f"coalesce({lookup_oid(oids, operand)}, TRY_CAST({operand} AS UINTEGER))"

@@ -94,6 +94,8 @@ def test_relations_are_found_with_and_without_their_schema() -> None:
         ("'nothing'::regclass", None),
         ("('one_week' || '.' || 'cpu')::regclass::oid = 'one_week.cpu'::regclass", True),
         ("'timestamp with time zone'::regtype::oid", 1184),
+        ("23::regtype = 'int4'::regtype AND 23::regtype != 'trigger'::regtype", True),
+        ("ARRAY[25, 23]::regtype[]::text[]", ["text", "integer"]),
         ("11::regnamespace", "pg_catalog"),
         ("10::regrole", "dsdb"),
         ("'{a,b}'::text[]", ["a", "b"]),
