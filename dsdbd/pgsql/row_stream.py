@@ -128,9 +128,18 @@ def as_told(batch: Any, told: Any) -> list[pa.Array]:
     if batch.schema.types == told.types:
         return list(batch.columns)
     try:
-        return [column.cast(kind) for column, kind in zip(batch.columns, told.types, strict=True)]
+        return [_cast(column, kind) for column, kind in zip(batch.columns, told.types, strict=True)]
     except (pa.ArrowInvalid, pa.ArrowNotImplementedError) as error:
         raise columns_changed() from error
+
+
+def _cast(column: pa.Array, kind: Any) -> pa.Array:
+    """Cast a column. A numeric is not rounded to the described scale, because its scale can depend on a parameter."""
+    if not pa.types.is_decimal(kind):
+        return column.cast(kind)
+    if pa.types.is_floating(column.type):
+        return column.cast(pa.string()).cast(pa.decimal128(38, 22))
+    return column if pa.types.is_decimal(column.type) else column.cast(pa.decimal128(38))
 
 
 def columns_changed() -> PgsqlError:

@@ -28,6 +28,7 @@ from dsdbd.pgsql.statements import commands, parse
 from dsdbd.pgsql.values.parameters import decode
 from dsdbd.pgsql.values.types import type_of_oid
 from dsdbd.sql.catalog.types import postgres_type
+from dsdbd.sql.literals.timestamps import Context
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterator, Sequence
@@ -51,6 +52,11 @@ class Prepared(msgspec.Struct):
     types: Sequence[int]
     description: Description | None = None
     told: Told = msgspec.field(default_factory=Told)
+
+    @property
+    def declared(self) -> tuple[str, ...]:
+        """The name of each type in ``types``, or an empty string if the client leaves it to the server."""
+        return tuple("" if oid in _UNKNOWN else type_of_oid(oid).name for oid in self.types)
 
 
 class Session:
@@ -202,9 +208,9 @@ class Session:
         if message.parameters:
             types = await self._parameter_types(prepared, len(message.parameters))
             formats = client.binary_flags(message.parameter_formats, len(message.parameters))
-            zone = self._runner.settings.time_zone
+            context = Context(self._runner.settings.time_zone, self._runner.settings.get("DateStyle") or "")
             values = (
-                decode(value, type_of_oid(oid), is_binary=is_binary, zone=zone)
+                decode(value, type_of_oid(oid), is_binary=is_binary, context=context)
                 for value, oid, is_binary in zip(message.parameters, types, formats, strict=True)
             )
             parameters = list(values) if size_bytes <= _INLINE_CHARS else await asyncio.to_thread(list, values)
@@ -224,7 +230,7 @@ class Session:
         if question is not None and (count is None or len(types) < count or any(one in _UNKNOWN for one in types)):
             if prepared.description is None:
                 async with self._limited():
-                    prepared.description = await self._runner.describe(question)
+                    prepared.description = await self._runner.describe(question, prepared.declared)
             expected = [postgres_type(arrow).oid for arrow in prepared.description.parameters]
             types += expected[len(types) :]
             types = [known if one in _UNKNOWN else one for one, known in zip(types, expected, strict=False)]

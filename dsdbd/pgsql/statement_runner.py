@@ -123,9 +123,11 @@ class StatementRunner:
         await self._questions.catch_up()
         return StatementAccess(self._login)
 
-    async def describe(self, question: Question) -> Description:
+    async def describe(self, question: Question, declared: tuple[str, ...] = ()) -> Description:
         """Return the parameter types and result columns of a query. Raises DSDBError."""
-        session = msgspec.structs.replace((await self._access()).session, **self.settings.for_statement())
+        session = msgspec.structs.replace(
+            (await self._access()).session, parameter_types=declared, **self.settings.for_statement()
+        )
         try:
             return await self._questions.describe(question.text, session)
         except SqlError as error:

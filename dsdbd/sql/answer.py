@@ -59,6 +59,8 @@ class SqlSession(msgspec.Struct, frozen=True, kw_only=True):
     search_path: tuple[str, ...] = ()
     dialect: Dialect = "duckdb"
     settings: Mapping[str, str] = {}
+    parameter_types: tuple[str, ...] = ()
+    """The PostgreSQL type that the client declared for each parameter of the statement, or an empty string."""
 
 
 class Description(msgspec.Struct, frozen=True):

@@ -90,7 +90,9 @@ class SqlEngine:
         view = (
             session_view(session, (), "") if owner is None else session_view(session, owner.policies, owner.default_rp)
         )
-        return protocol.Client(session.database, session.user, session.time_zone, session.dialect, view)
+        return protocol.Client(
+            session.database, session.user, session.time_zone, session.dialect, view, session.parameter_types
+        )
 
     async def _begin(self, text: str, session: SqlSession, stack: contextlib.ExitStack) -> Execution:
         """Wait for a worker. Closing ``stack`` ends the statement."""

@@ -8,6 +8,8 @@ from collections.abc import Callable, Mapping
 from decimal import Decimal
 from typing import Any
 
+from dsdbd.sql.literals.values import TypedText
+
 _DECODERS: Mapping[str, Callable[[Any], object]] = {
     "plain": lambda value: value,
     "integer": int,
@@ -17,6 +19,7 @@ _DECODERS: Mapping[str, Callable[[Any], object]] = {
     "date": datetime.date.fromisoformat,
     "time": datetime.time.fromisoformat,
     "timedelta": lambda parts: datetime.timedelta(*parts),
+    "typed": lambda parts: TypedText(*parts),
     "list": lambda items: [decode_value(item) for item in items],
     "dict": lambda items: {name: decode_value(item) for name, item in items.items()},
 }
@@ -41,6 +44,8 @@ def encode_value(value: object) -> Any:
             return "time", value.isoformat()
         case datetime.timedelta():
             return "timedelta", (value.days, value.seconds, value.microseconds)
+        case TypedText():
+            return "typed", (value.type, value.text)
         case list() | tuple():
             return "list", [encode_value(item) for item in value]
         case Mapping():

@@ -18,6 +18,7 @@ import pyarrow as pa
 from dsdbd.decoding import msgpack_decoder
 from dsdbd.sql.answer import Description, Dialect
 from dsdbd.sql.catalog import SessionView
+from dsdbd.sql.literals.timestamps import Context
 
 CHUNK_BYTES = 4 << 20
 """The usual maximum size of the rows in one message. It bounds the daemon's memory for each statement."""
@@ -71,6 +72,12 @@ class Client(msgspec.Struct, frozen=True):
     time_zone: str
     dialect: Dialect
     view: SessionView
+    parameter_types: tuple[str, ...] = ()
+
+    @property
+    def literal_context(self) -> Context:
+        """The settings on which the values of dates and times depend."""
+        return Context(self.time_zone, self.view.settings["DateStyle"])
 
 
 class Run(_Message, frozen=True):

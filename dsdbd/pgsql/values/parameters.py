@@ -1,116 +1,150 @@
-"""What clients bind to ``$1``, ``$2`` and so on, as values for DuckDB. Pure."""
+"""Decodes the text and binary parameters of PostgreSQL clients into values for DuckDB. Pure."""
 
 from __future__ import annotations
 
+import decimal
+import functools
+import math
 import re
 import struct
 import uuid
-from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any
-from zoneinfo import ZoneInfo
 
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
 from dsdbd.pgsql.values.binary import POSTGRES_EPOCH_S
 from dsdbd.pgsql.values.types import type_of_oid
+from dsdbd.sql.literals.intervals import SECOND_US, Interval
+from dsdbd.sql.literals.timestamps import Context
+from dsdbd.sql.literals.values import (
+    TEMPORAL_TYPES,
+    TypedText,
+    date_value,
+    interval_value,
+    parse_temporal,
+    time_value,
+    timestamp_value,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
     from dsdbd.sql.catalog.types import PostgresType
 
-_EPOCH = datetime.fromtimestamp(POSTGRES_EPOCH_S, UTC)
 _TRUE, _FALSE = ("true", "yes", "on", "1"), ("false", "no", "off", "0")
-_INTERVAL_PART = re.compile(
-    r"[\s,]*([+-]?\d+(?:\.\d+)?)\s*([a-z]+)|[\s,]*([+-]?)(\d+):(\d\d)(?::(\d\d(?:\.\d+)?))?", re.I
-)
-_UNITS = {"w": 604_800, "d": 86_400, "h": 3600, "m": 60, "s": 1, "ms": 1e-3, "us": 1e-6}
-_UNIT_NAMES = {
-    "week": "w",
-    "day": "d",
-    "hour": "h",
-    "hr": "h",
-    "minute": "m",
-    "min": "m",
-    "second": "s",
-    "sec": "s",
-    "millisecond": "ms",
-    "microsecond": "us",
-}
-_ELEMENT = re.compile(r'\s*(?:"((?:[^"\\]|\\.)*+)"|([^",{}]*))\s*([,}])', re.S)
+_STRING_TYPES = frozenset(("bpchar", "char", "cstring", "json", "name", "text", "unknown", "varchar", "xml"))
+"""The types whose binary format is their text format."""
+_MAX_DECIMAL_DIGITS = 38
+_DOUBLE_DIGITS = 17
+_MAX_NUMERIC_CHARS = 150_000
+_ARRAY_ELEMENT = re.compile(r'\s*+(?:"((?:[^"\\]++|\\.)*+)"|((?:\s*+(?:[^",{}\\\s]++|\\.))++))\s*+([,}])', re.S | re.A)
+_ARRAY_ESCAPE = re.compile(r"\\(.)", re.S)
+_ESCAPED_BYTES = re.compile(rb"(?:[^\\]++|\\\\|\\[0-3][0-7]{2})*+")
 
 
-def decode(data: bytes | None, kind: PostgresType, *, is_binary: bool, zone: str) -> Any:
-    """The value of a parameter; ``zone`` is that of times without an offset. Raises a refusal that names the type."""
+def decode(data: bytes | None, kind: PostgresType, *, is_binary: bool, context: Context) -> Any:
+    """Return the value of a parameter. Raises PgsqlError."""
     if data is None:
         return None
+    is_temporal = kind.name.lstrip("_") in TEMPORAL_TYPES
     try:
+        return _from_binary(data, kind) if is_binary else _from_text(data.decode(), kind, context)
+    except (ValueError, ArithmeticError, struct.error) as error:
+        shown = "" if is_binary else f': "{data[:100].decode(errors="replace")}"'
+        if isinstance(error, OverflowError):
+            state = SqlState.DATETIME_OVERFLOW if is_temporal else SqlState.OUT_OF_RANGE
+            raise PgsqlError(state, f"value out of range for type {kind.title}{shown}") from error
         if is_binary:
-            return _from_binary(data, kind)
-        return _from_text(data.decode(), kind, zone)
-    except (ValueError, ArithmeticError, struct.error, LookupError) as error:
-        if is_binary:
-            raise PgsqlError(SqlState.BAD_BINARY, f"incorrect binary data format for type {kind.name}") from error
-        text = data[:100].decode(errors="replace")
-        raise PgsqlError(SqlState.BAD_TEXT, f'invalid input syntax for type {kind.name}: "{text}"') from error
+            raise PgsqlError(SqlState.BAD_BINARY, f"incorrect binary data format for type {kind.title}") from error
+        state = SqlState.BAD_DATETIME if is_temporal else SqlState.BAD_TEXT
+        raise PgsqlError(state, f"invalid input syntax for type {kind.title}{shown}") from error
 
 
-def _from_text(text: str, kind: PostgresType, zone: str) -> Any:
+def _from_text(text: str, kind: PostgresType, context: Context) -> Any:
     if kind.element:
-        return _array_from_text(text, type_of_oid(kind.element), zone)
-    if kind.name == "timestamptz":
-        moment = datetime.fromisoformat(_iso(text))
-        return moment if moment.tzinfo is not None else moment.replace(tzinfo=ZoneInfo(zone))
-    read = _TEXT_READERS.get(kind.name)
-    return text if read is None else read(text.strip())
+        element = type_of_oid(kind.element)
+        values = [None if item is None else _from_text(item, element, context) for item in _array_items(text.strip())]
+        return _array(values, element)
+    if kind.name in TEMPORAL_TYPES:
+        return parse_temporal(text, kind.name, context)
+    return _TEXT_READERS.get(kind.name, str)(text)
 
 
-def _iso(text: str) -> str:
-    """A time without what ``fromisoformat`` does not take."""
-    return text.strip().removesuffix(" UTC")
+def _array_items(text: str) -> Iterator[str | None]:
+    """Yield the elements of an array with one dimension, such as ``{1,NULL,"a b"}``."""
+    if not text.startswith("{"):
+        raise ValueError(text)
+    if text[1:].strip() == "}":
+        return
+    start, delimiter = 1, ","
+    while delimiter == ",":
+        item = _ARRAY_ELEMENT.match(text, start)
+        if item is None:
+            raise ValueError(text)
+        quoted, plain, delimiter = item.groups()
+        yield None if plain and plain.upper() == "NULL" else _ARRAY_ESCAPE.sub(r"\1", plain or quoted)
+        start = item.end()
+    if start != len(text):
+        raise ValueError(text)
+
+
+def _array(values: list[Any], element: PostgresType) -> list[Any]:
+    """Return the values of an array. DuckDB would round decimals that do not fit one DECIMAL type, even to zero."""
+    if element.name == "numeric" and _width([one for one in values if isinstance(one, Decimal)]) > _MAX_DECIMAL_DIGITS:
+        return [None if value is None else float(value) for value in values]
+    return values
 
 
 def _bool(text: str) -> bool:
-    word = text.lower()
-    if word and any(one.startswith(word) for one in _TRUE) and word != "o":
-        return True
-    if word and any(one.startswith(word) for one in _FALSE) and word != "o":
-        return False
-    raise ValueError(text)
+    word = text.strip().lower()
+    meanings = {one in _TRUE for one in (*_TRUE, *_FALSE) if one.startswith(word)}
+    if len(meanings) != 1:
+        raise ValueError(text)
+    return meanings.pop()
 
 
 def _bytes(text: str) -> bytes:
     if text.startswith("\\x"):
         return bytes.fromhex(text[2:])
-    octal = re.sub(rb"\\(\\|[0-3][0-7]{2})", _octal, text.encode())
-    return bytes(octal)
+    if not _ESCAPED_BYTES.fullmatch(text.encode()):
+        raise ValueError(text)
+    # The remaining escapes, for a backslash and for octal numbers, are also Python's.
+    return text.encode().decode("unicode_escape").encode("latin-1")
 
 
-def _octal(match: re.Match[bytes]) -> bytes:
-    return b"\\" if match[1] == b"\\" else bytes([int(match[1], 8)])
+def _float8(text: str) -> float:
+    return _in_range(float(text), text)
 
 
-def _timestamp(text: str) -> datetime:
-    return datetime.fromisoformat(_iso(text)).replace(tzinfo=None)
+def _float4(text: str) -> float:
+    return _in_range(struct.unpack(">f", struct.pack(">f", float(text)))[0], text)
 
 
-def _interval(text: str) -> timedelta:
-    """An interval of days and less: Python's has no months."""
-    seconds, place = 0.0, 0
-    while place < len(text):
-        part = _INTERVAL_PART.match(text, place)
-        if part is None:
-            raise ValueError(text)
-        if part[1]:
-            name = part[2].lower()
-            unit = _UNIT_NAMES.get(name.removesuffix("s"), name)
-            if float(part[1]) or unit in _UNITS:
-                seconds += float(part[1]) * _UNITS[unit]
-        else:
-            size = int(part[4]) * 3600 + int(part[5]) * 60 + float(part[6] or 0)
-            seconds += -size if part[3] == "-" else size
-        place = part.end()
-    return timedelta(seconds=seconds)
+def _in_range(value: float, text: str) -> float:
+    """Return ``value``. Raises OverflowError if a number has become zero or infinite."""
+    if (value == 0 or math.isinf(value)) and any(digit in text.lower().partition("e")[0] for digit in "123456789"):
+        raise OverflowError(text)
+    return value
+
+
+def _numeric(text: str) -> Decimal | float:
+    """Return a decimal, or the nearest double if the number has more digits than DuckDB's DECIMAL."""
+    if len(text) > _MAX_NUMERIC_CHARS:
+        raise OverflowError("too many digits")
+    value, nearest = Decimal(text), _float8(text)
+    if not value.is_finite():
+        return nearest
+    if len(value.as_tuple().digits) > _DOUBLE_DIGITS and not nearest.is_integer() and value == Decimal(nearest):
+        # asyncpg sends the float 0.9 with all 53 digits of its binary value.
+        value = Decimal(repr(nearest))
+    return value if _width([value]) <= _MAX_DECIMAL_DIGITS else nearest
+
+
+def _width(values: list[Decimal]) -> int:
+    """Return the precision of the smallest DECIMAL type that holds all the values."""
+    whole = max((value.adjusted() + 1 for value in values), default=0)
+    places = max((-int(value.as_tuple().exponent) for value in values), default=0)
+    return max(whole, 0) + max(places, 0)
 
 
 _TEXT_READERS: dict[str, Callable[[str], Any]] = {
@@ -120,111 +154,99 @@ _TEXT_READERS: dict[str, Callable[[str], Any]] = {
     "int4": int,
     "int8": int,
     "oid": int,
-    "float4": float,
-    "float8": float,
-    "numeric": Decimal,
-    "date": lambda text: date.fromisoformat(text[:10]),
-    "time": time.fromisoformat,
-    "timestamp": _timestamp,
-    "interval": _interval,
-    "uuid": uuid.UUID,
+    "float4": _float4,
+    "float8": _float8,
+    "numeric": _numeric,
+    "uuid": lambda text: uuid.UUID(text.strip()),
 }
-
-
-def _array_from_text(text: str, element: PostgresType, zone: str) -> list[Any]:
-    """The elements of an array with one dimension, such as ``{1,NULL,"a b"}``."""
-    text = text.strip()
-    if not text.startswith("{"):
-        raise ValueError(text)
-    found: list[Any] = []
-    if text[1:].strip() == "}":
-        return found
-    place = 1
-    while True:
-        part = _ELEMENT.match(text, place)
-        if part is None:
-            raise ValueError(text)
-        place = part.end()
-        plain = (part[2] or "").strip()
-        if part[1] is not None:
-            found.append(_from_text(re.sub(r"\\(.)", r"\1", part[1], flags=re.S), element, zone))
-        elif plain.upper() == "NULL":
-            found.append(None)
-        elif plain:
-            found.append(_from_text(plain, element, zone))
-        else:
-            raise ValueError(text)
-        if part[3] == "}":
-            if place != len(text):
-                raise ValueError(text)
-            return found
 
 
 def _from_binary(data: bytes, kind: PostgresType) -> Any:
     if kind.element:
         return _array_from_binary(data, type_of_oid(kind.element))
-    if kind.name == "numeric":
-        return _numeric(data)
+    if kind.name in _FIXED_SIZE_READERS:
+        layout, convert = _FIXED_SIZE_READERS[kind.name]
+        return convert(*struct.unpack(layout, data))
+    if kind.name in _STRING_TYPES:
+        return data.decode()
     if kind.name == "jsonb":
         return data.removeprefix(b"\1").decode()
-    read = _BINARY_READERS.get(kind.name)
-    if read is None:
-        return data if kind.name == "bytea" else data.decode()
-    form, make = read
-    return make(*struct.unpack(form, data))
+    if kind.name == "numeric":
+        return _numeric_from_binary(data)
+    if kind.name == "bytea":
+        return data
+    message = f"binary parameters of type {kind.title} are not supported"
+    raise PgsqlError(SqlState.NOT_SUPPORTED, message, "Send the value as text.")
 
 
-def _numeric(data: bytes) -> Decimal:
-    count, weight, sign, _ = struct.unpack_from(">hhHh", data)
+def _numeric_from_binary(data: bytes) -> Decimal | float:
+    count, weight, sign, places = struct.unpack_from(">HhHH", data)
     if sign & 0xC000 == 0xC000:
-        return Decimal({0xD000: "Infinity", 0xF000: "-Infinity"}.get(sign, "NaN"))
-    digits = "".join(f"{digit:04}" for digit in struct.unpack(f">{count}h", data[8:]))
-    return Decimal(f"{'-' if sign else ''}{digits or '0'}E{(weight + 1 - count) * 4}")
+        return {0xD000: math.inf, 0xF000: -math.inf}.get(sign, math.nan)
+    groups = struct.unpack(f">{count}H", data[8:])
+    if max(groups, default=0) > 9999:
+        raise ValueError("not a digit")
+    digits = "".join(f"{group:04}" for group in groups)
+    value = Decimal(f"{'-' if sign else ''}{digits or '0'}E{(weight + 1 - count) * 4}")
+    exact = decimal.Context(prec=decimal.MAX_PREC, rounding=decimal.ROUND_DOWN)
+    return _numeric(str(value.quantize(Decimal(f"1E-{places}"), context=exact) if weight < 10 else value))
 
 
 def _array_from_binary(data: bytes, element: PostgresType) -> list[Any]:
-    dimensions, _, _ = struct.unpack_from(">iiI", data)
+    dimensions, _, element_oid = struct.unpack_from(">iiI", data)
     if not dimensions:
         return []
     if dimensions != 1:
-        raise ValueError("an array of arrays")
+        raise PgsqlError(SqlState.NOT_SUPPORTED, "array parameters with more than one dimension are not supported")
+    if element_oid != element.oid and not {element.name, type_of_oid(element_oid).name} <= _STRING_TYPES:
+        raise ValueError("another element type")
     count, _ = struct.unpack_from(">ii", data, 12)
-    found: list[Any] = []
-    place = 20
+    values: list[Any] = []
+    start = 20
     for _ in range(count):
-        (length,) = struct.unpack_from(">i", data, place)
-        place += 4
-        found.append(None if length < 0 else _from_binary(data[place : place + length], element))
-        place += max(length, 0)
-    return found
+        (length,) = struct.unpack_from(">i", data, start)
+        start += 4
+        values.append(None if length < 0 else _from_binary(data[start : start + length], element))
+        start += max(length, 0)
+    if start != len(data):
+        raise ValueError("wrong length")
+    return _array(values, element)
 
 
-def _moment(time_us: int) -> datetime:
-    return _EPOCH + timedelta(microseconds=time_us)
+def _date(days: int) -> Any:
+    return _infinity(days, 31, "date") or date_value(days + POSTGRES_EPOCH_S // 86_400)
 
 
-def _days_and_less(time_us: int, days: int, months: int) -> timedelta:
-    if months:
-        raise ValueError("months")
-    return timedelta(days=days, microseconds=time_us)
+def _timestamp(type_name: str, time_us: int) -> Any:
+    epoch_us = time_us + POSTGRES_EPOCH_S * SECOND_US
+    return _infinity(time_us, 63, type_name) or timestamp_value(epoch_us, with_zone=type_name == "timestamptz")
 
 
-def _same(value: Any) -> Any:
-    return value
+def _infinity(number: int, bits: int, type_name: str) -> TypedText | None:
+    """Return the infinite value that the maximum or the minimum integer represents, or None for other integers."""
+    text = {2**bits - 1: "infinity", -(2**bits): "-infinity"}.get(number)
+    return None if text is None else TypedText(type_name, text)
 
 
-_BINARY_READERS: dict[str, tuple[str, Callable[..., Any]]] = {
-    "bool": (">?", _same),
-    "int2": (">h", _same),
-    "int4": (">i", _same),
-    "int8": (">q", _same),
-    "oid": (">I", _same),
-    "float4": (">f", _same),
-    "float8": (">d", _same),
-    "date": (">i", lambda days: (_EPOCH + timedelta(days=days)).date()),
-    "time": (">q", lambda time_us: _moment(time_us).time()),
-    "timestamp": (">q", lambda time_us: _moment(time_us).replace(tzinfo=None)),
-    "timestamptz": (">q", _moment),
-    "interval": (">qii", _days_and_less),
+def _time_with_zone(time_us: int, west_s: int) -> TypedText:
+    minutes, seconds = divmod(abs(west_s), 60)
+    offset = f"{'-' if west_s > 0 else '+'}{minutes // 60:02}:{minutes % 60:02}:{seconds:02}"
+    return TypedText("timetz", f"{time_value(time_us)}{offset}")
+
+
+_FIXED_SIZE_READERS: dict[str, tuple[str, Callable[..., Any]]] = {
+    "bool": (">?", bool),
+    "int2": (">h", int),
+    "int4": (">i", int),
+    "int8": (">q", int),
+    "oid": (">I", int),
+    "float4": (">f", float),
+    "float8": (">d", float),
+    "date": (">i", _date),
+    "time": (">q", time_value),
+    "timetz": (">qi", _time_with_zone),
+    "timestamp": (">q", functools.partial(_timestamp, "timestamp")),
+    "timestamptz": (">q", functools.partial(_timestamp, "timestamptz")),
+    "interval": (">qii", lambda time_us, days, months: interval_value(Interval(months, days, time_us))),
     "uuid": ("16s", lambda data: uuid.UUID(bytes=data)),
 }

@@ -1,158 +1,261 @@
-"""The types of a statement's parameters, from what they stand beside: DuckDB does not tell them. Pure."""
+"""Rewrites a statement into a probe, from which DuckDB's binder can determine the types of the parameters. Pure.
+
+The binder resolves a parameter that is compared with a typed expression or cast, but it stops at the first parameter
+that several overloads of a function or operator would accept, and it reports no type for a parameter whose uses
+disagree. The probe is only bound, never run. It differs from the statement in these ways:
+
+- Each use of a parameter has its own marker.
+- ``v + $1`` becomes ``coalesce(v, $peer) + $1``, so that the binder reports the type of ``v``.
+- ``f($1)`` becomes ``CASE WHEN $reached THEN f($1) END``, so that the binder reveals where it has stopped.
+- ``a < f($1)`` becomes ``coalesce(a, f($1)) IS NULL``. The binder defers the error of a comparison, and discards it if
+  it then stops at another parameter.
+- A parameter in a row, in ``VALUES``, in a ``UNION`` or in ``ANY`` moves into a ``coalesce`` with its counterpart.
+"""
 
 from __future__ import annotations
 
-import datetime
-from collections.abc import Mapping, Sequence
-from typing import Any
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple, TypeAlias
 
-import pyarrow as pa
+import msgspec
 
 from dsdbd.sql.statements.statement import nodes
 
-TIMESTAMP = pa.timestamp("us", "UTC")
-_INTERVAL = pa.month_day_nano_interval()
-_NAMED = {
-    "BIGINT": pa.int64(),
-    "BLOB": pa.binary(),
-    "BOOLEAN": pa.bool_(),
-    "DATE": pa.date32(),
-    "DECIMAL": pa.decimal128(18, 3),
-    "DOUBLE": pa.float64(),
-    "FLOAT": pa.float32(),
-    "INTEGER": pa.int32(),
-    "INTERVAL": _INTERVAL,
-    "SMALLINT": pa.int16(),
-    "TIME": pa.time64("us"),
-    "TIMESTAMP": pa.timestamp("us"),
-    "TIMESTAMP WITH TIME ZONE": TIMESTAMP,
-    "VARCHAR": pa.string(),
-}
-_NAMED |= {
-    "BOOL": _NAMED["BOOLEAN"],
-    "BYTEA": _NAMED["BLOB"],
-    "FLOAT4": _NAMED["FLOAT"],
-    "FLOAT8": _NAMED["DOUBLE"],
-    "INT2": _NAMED["SMALLINT"],
-    "INT4": _NAMED["INTEGER"],
-    "INT8": _NAMED["BIGINT"],
-    "TEXT": _NAMED["VARCHAR"],
-    "TIMESTAMPTZ": TIMESTAMP,
-    "UINTEGER": pa.uint32(),
-}
-"""As a cast names them: DuckDB's parser leaves other names of a type as they are."""
-_TIMES = frozenset(("now", "current_timestamp", "date_trunc", "time_bucket", "to_timestamp", "date_bin"))
-_SAME_TYPE = frozenset(("abs", "any_value", "coalesce", "first", "greatest", "last", "least", "max", "min"))
-_NUMBERS = frozenset(("avg", "count", "stddev", "sum", "median"))
-_SAMPLES: tuple[tuple[Any, object], ...] = (
-    (pa.types.is_string, ""),
-    (pa.types.is_boolean, False),
-    (pa.types.is_floating, 0.0),
-    (pa.types.is_integer, 0),
-    (pa.types.is_decimal, 0),
-    (pa.types.is_binary, b""),
-    (pa.types.is_date, datetime.date(1970, 1, 1)),
-    (pa.types.is_time, datetime.time()),
-    (pa.types.is_interval, datetime.timedelta()),
-    (pa.types.is_list, []),
+Node: TypeAlias = dict[str, Any]
+FRACTION = "dsdb_probe_fraction"
+"""The marker that is coalesced with the result of each function that only DuckDB evaluates to an integer."""
+_MARKER = re.compile(r"\$(dsdb_probe_\w++)")
+_ARITHMETIC = frozenset(("+", "-", "*", "/", "//", "%"))
+_INEQUALITIES = frozenset(
+    f"COMPARE_{name}" for name in ("BETWEEN", "GREATERTHAN", "GREATERTHANOREQUALTO", "LESSTHAN", "LESSTHANOREQUALTO")
 )
+_FRACTIONAL_IN_POSTGRESQL = frozenset(("ceil", "ceiling", "date_part", "floor", "round", "sign", "trunc"))
+_CURRENT_TIMES = frozenset(
+    ("time", "now", "current_timestamp", "date_trunc", "time_bucket", "to_timestamp", "date_bin")
+)
+_NOT_IN_SHAPE = frozenset(("alias", "identifier", "query_location", "query_location_length"))
+_NULL: Node = {"class": "CONSTANT", "type": "VALUE_CONSTANT", "literal": {"kind": "NULL_LITERAL", "text": ""}}
+_BOOLEAN: Node = {"class": "TYPE", "type": "TYPE", "type_name": "BOOLEAN", "qualified_name": {"path": ["BOOLEAN"]}}
 
 
-def parameter_types(tree: object, columns: Mapping[str, Any]) -> dict[str, Any]:
-    """The Arrow type of each parameter by its name, in the order of their numbers; text where nothing tells it.
+class Use(msgspec.Struct, kw_only=True):
+    """One or more occurrences of a parameter in equal expressions."""
 
-    ``columns``: the types of the columns that the statement may name, by name in lower case.
-    """
-    names = {str(node["identifier"]): None for node in nodes(tree) if node.get("class") == "PARAMETER"}
-    found: dict[str, Any] = {}
-    for node in nodes(tree):
-        for operands, given in _operands(node, columns):
-            known = given or next((kind for one in operands if (kind := _type_of(one, columns)) is not None), None)
-            for operand in operands:
-                if operand.get("class") == "PARAMETER" and known is not None:
-                    found.setdefault(str(operand["identifier"]), known)
-    ordered = sorted(names, key=lambda name: (not name.isdecimal(), int(name) if name.isdecimal() else 0, name))
-    return {name: found.get(name, pa.string()) for name in ordered}
-
-
-def sample_value(kind: Any) -> object:
-    """A value of an Arrow type, with which DuckDB can tell the columns of a statement."""
-    if pa.types.is_timestamp(kind):
-        return datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC if kind.tz else None)
-    return next((value for is_kind, value in _SAMPLES if is_kind(kind)), None)
+    parameter: str
+    offset: int
+    """The position of the first occurrence in the statement."""
+    role: int
+    """Uses with the same role have the same position in expressions that differ only in their parameters."""
+    depth: int = 0
+    reached: str = ""
+    """The marker that the binder resolves just before this use. It is empty if the use is not in an expression."""
+    peer: str = ""
+    """The marker that has the type of the other operand of ``operator``."""
+    operator: str = ""
+    is_beside_time: bool = False
+    """Whether the other operand is the time column, the current time or a rounded time."""
+    is_list: bool = False
+    """Whether the marker has the type of the parameter's elements."""
+    table_function: int = 0
+    """Identifies the table function of which this use is an argument; 0 for none."""
 
 
-def _operands(node: Mapping[str, Any], columns: Mapping[str, Any]) -> Sequence[tuple[Sequence[Any], Any]]:
-    """Expressions of one type, and that type where the node itself tells it."""
+def parameter_names(tree: object) -> list[str]:
+    """Return the names of a statement's parameters, ordered by number."""
+    names = {str(node["identifier"]) for node in nodes(tree) if _is_parameter(node)}
+    return sorted(names, key=lambda name: (not name.isdecimal(), int(name) if name.isdecimal() else 0, name))
+
+
+def substitute(probe_text: str, expressions: Mapping[str, str]) -> str:
+    """Return the text of a probe with some markers replaced by expressions."""
+    return _MARKER.sub(lambda marker: expressions.get(marker[1], marker[0]), probe_text)
+
+
+class Probe:
+    """The rewritten syntax ``tree`` of a statement, and the ``uses`` of parameters by marker."""
+
+    def __init__(self, tree: object) -> None:
+        self.tree = msgspec.json.decode(msgspec.json.encode(tree))
+        self.uses: dict[str, Use] = {}
+        self.has_fraction = False
+        self._markers: dict[tuple[str, int], str] = {}
+        self._roles: dict[object, int] = {}
+        self._peers: dict[int, tuple[Node, dict[str, None]]] = {}
+        self._witnesses: dict[int, tuple[Node, str]] = {}
+        places = list(_walk(self.tree))
+        self._shapes = _shapes(places)
+        self._moved: dict[int, tuple[Node, bool]] = {}
+        for place in places:
+            for counterpart, item, is_list in _counterparts(place.node) if isinstance(place.node, dict) else ():
+                self._moved[id(item)] = counterpart, is_list
+        results = {id(item) for item in self.tree["statements"][0]["node"].get("select_list", ())}
+        for place in places:
+            if _is_parameter(place.node):
+                self._add(place, is_result=id(place.node) in results)
+        self._check_comparisons(places)
+        self._wrap([place.node for place in places if _function(place.node) in _FRACTIONAL_IN_POSTGRESQL])
+
+    def _add(self, place: _Place, *, is_result: bool) -> None:
+        """Replace one occurrence of a parameter."""
+        node, parent = place.node, place.parent
+        if is_result or parent.get("type") in ("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL"):
+            _replace(node, _NULL)  # any type is accepted here
+            return
+        counterpart, is_list = self._moved.get(id(node), (None, False))
+        surrounding = counterpart or parent or place.container
+        key = place.query, self._shapes[id(surrounding)], place.position, is_list, counterpart is None
+        role = self._roles.setdefault(key, len(self._roles))
+        marker = self._markers.setdefault((node["identifier"], role), f"dsdb_probe_{len(self._markers)}")
+        first = Use(parameter=node["identifier"], offset=node["query_location"], role=role, is_list=is_list)
+        use = self.uses.setdefault(marker, first)
+        use.offset, use.depth = min(use.offset, first.offset), place.depth
+        if counterpart is not None:
+            self._add_peer(counterpart, marker)
+            _replace(node, _NULL)
+            return
+        node["identifier"] = marker
+        if place.is_table_argument:
+            use.table_function = id(parent)
+        elif parent:
+            _, use.reached = self._witnesses.setdefault(id(parent), (parent, f"dsdb_probe_reached_{role}"))
+        if _function(parent) in _ARITHMETIC and len(operands := _arguments(parent)) == 2:
+            other = operands[operands[0] is node]
+            if not _is_parameter(other):
+                name = _function(other) or other.get("column_names", [""])[-1]
+                use.is_beside_time = name.lower() in _CURRENT_TIMES
+                use.operator, use.peer = _function(parent), f"dsdb_probe_peer_{role}"
+                self._add_peer(other, use.peer)
+
+    def _add_peer(self, item: Node, marker: str) -> None:
+        self._peers.setdefault(id(item), (item, {}))[1][marker] = None
+
+    def _check_comparisons(self, places: list[_Place]) -> None:
+        """Replace the inequalities whose operands depend on a type that has to be chosen."""
+        dependent = set(self._witnesses)
+        joins = (
+            place.node for place in places if isinstance(place.node, dict) and place.node.get("ref_type") == "ASOF"
+        )
+        required = {id(node) for join in joins for node in nodes(join["condition"])}
+        for node, container, *_ in reversed(places):
+            if isinstance(node, dict) and node.get("type") in _INEQUALITIES and id(node) not in required:
+                first, *others = (node[key] for key in ("left", "right", "input", "lower", "upper") if key in node)
+                if any(id(operand) in dependent for operand in (first, *others)):
+                    for other in others:
+                        first = _operator("COALESCE", first, other)
+                    _replace(node, _operator("IS_NULL", first))
+            if id(node) in dependent:
+                dependent.add(id(container))
+
+    def _wrap(self, fractional: list[Node]) -> None:
+        """Add the expressions that surround nodes. This comes last, because it moves the nodes."""
+        for node, marker in self._witnesses.values():
+            condition = {"class": "CAST", "type": "OPERATOR_CAST", "child": _marker(marker), "type_expr": _BOOLEAN}
+            checks = [{"when_expr": condition, "then_expr": dict(node)}]
+            _replace(node, {"class": "CASE", "type": "CASE_EXPR", "case_checks": checks, "else_expr": _NULL})
+        for node in fractional:
+            self.has_fraction = True
+            _coalesce(node, [FRACTION])
+        for item, markers in self._peers.values():
+            _coalesce(item, list(markers))
+
+
+class _Place(NamedTuple):
+    """An object or a list in the syntax tree."""
+
+    node: Any
+    container: Any
+    parent: Node
+    """The expression of which the node is an operand; empty for none."""
+    position: tuple[object, ...]
+    """The keys that lead from the parent, or else from the container, to the node."""
+    query: int
+    """Identifies the innermost query, in which equal expressions have equal types."""
+    depth: int
+    is_table_argument: bool = False
+
+
+def _walk(tree: object) -> Iterator[_Place]:
+    """Yield all objects and lists, each before its contents."""
+    left = [_Place(tree, None, {}, (), 0, 0)]
+    while left:
+        place = left.pop()
+        yield place
+        node, container, parent, position, query, depth, is_table_argument = place
+        if isinstance(node, dict) and "class" in node:
+            parent, position = node, ()
+            is_table_argument = isinstance(container, dict) and container.get("type") == "TABLE_FUNCTION"
+        elif isinstance(node, dict) and "cte_map" in node:
+            parent, query, is_table_argument = {}, id(node), False
+        for key, child in node.items() if isinstance(node, dict) else enumerate(node):
+            if child and isinstance(child, dict | list):
+                path = (*position, key) if parent else (key,)
+                left.append(_Place(child, node, parent, path, query, depth + 1, is_table_argument))
+
+
+def _shapes(places: list[_Place]) -> dict[int, int]:
+    """Return a hash for each node, by its ID, that ignores positions, aliases and the names of parameters."""
+    shapes: dict[int, int] = {}
+    for place in reversed(places):
+        items = place.node.items() if isinstance(place.node, dict) else enumerate(place.node)
+        parts = ((key, shapes.get(id(value), value)) for key, value in items if value and key not in _NOT_IN_SHAPE)
+        shapes[id(place.node)] = hash(tuple(parts))
+    return shapes
+
+
+def _counterparts(node: Node) -> Iterator[tuple[Node, Node, bool]]:
+    """Yield an expression, a parameter that must match it, and whether the parameter is a list of such values."""
+    rows: list[list[Node]] = []
     match node:
+        case {"subquery_type": "ANY", "subquery": {"node": {"select_list": [call], "from_table": {"type": "EMPTY"}}}}:
+            if _function(call) == "unnest" and not _is_parameter(node["child"]) and _function(node["child"]) != "row":
+                yield from ((node["child"], one, True) for one in _arguments(call)[:1] if _is_parameter(one))
         case {"class": "COMPARISON", "left": left, "right": right}:
-            return [((left, right), None)]
-        case {"class": "BETWEEN", "input": value, "lower": lower, "upper": upper}:
-            return [((value, lower, upper), None)]
-        case {"class": "OPERATOR", "type": "COMPARE_IN" | "COMPARE_NOT_IN", "children": children}:
-            return [(children, None)]
-        case {"class": "CAST", "child": child}:
-            return [((child,), _cast_type(node))]
-        case {
-            "class": "SUBQUERY",
-            "subquery_type": "ANY",
-            "child": child,
-            "subquery": {"node": {"select_list": [{"function_name": "unnest", "arguments": [{"expression": values}]}]}},
-        }:  # host = ANY($1)
-            kind = _type_of(child, columns)
-            return [((values,), None if kind is None else pa.list_(kind))]
-        case {"type": "LIMIT_MODIFIER"}:
-            limits = [node[key] for key in ("limit", "offset") if isinstance(node.get(key), dict)]
-            return [(limits, pa.int64())]
-        case {"class": "FUNCTION", "function_name": str(name), "arguments": arguments}:
-            return _arguments(name, [argument["expression"] for argument in arguments])
-    return []
+            rows = [_arguments(one) for one in (left, right) if _function(one) == "row"]
+        case {"type": "COMPARE_IN" | "COMPARE_NOT_IN", "children": children}:
+            rows = [_arguments(one) for one in children if _function(one) == "row"]
+        case {"type": "EXPRESSION_LIST", "values": values}:
+            rows = values
+        case {"type": "SET_OPERATION_NODE", "children": children} if not node["setop_type"].endswith("BY_NAME"):
+            rows = [one["select_list"] for one in children if "select_list" in one]
+            rows = [row for row in rows if all(item["class"] != "STAR" for item in row)]
+    for column in zip(*rows, strict=False):
+        typed = [item for item in column if not _is_parameter(item) and not _is_null(item)]
+        if typed:
+            yield from ((typed[0], item, False) for item in column if _is_parameter(item))
 
 
-def _arguments(name: str, arguments: Sequence[Any]) -> Sequence[tuple[Sequence[Any], Any]]:
-    if name in ("time_bucket", "date_bin") and len(arguments) > 1:
-        return [(arguments[:1], _INTERVAL), (arguments[1:2], TIMESTAMP)]
-    if name == "to_timestamp":
-        return [(arguments, pa.float64())]
-    if name in _SAME_TYPE or name in ("*", "/", "%", "~~", "!~~", "~~*", "!~~*"):
-        return [(arguments, None)]
-    if name in ("+", "-") and len(arguments) == 2:
-        # A time moved by a parameter: that is a duration.
-        has_time = any(one.get("class") == "COLUMN_REF" and one["column_names"][-1] == "time" for one in arguments)
-        has_time = has_time or any(one.get("function_name") in _TIMES for one in arguments)
-        return [(arguments, _INTERVAL if has_time else None)]
-    return []
+def _is_parameter(node: object) -> bool:
+    return isinstance(node, dict) and node.get("class") == "PARAMETER"
 
 
-def _type_of(node: Mapping[str, Any], columns: Mapping[str, Any]) -> Any:
-    """The type of an expression where it is easily told, else None."""
-    match node:
-        case {"class": "COLUMN_REF", "column_names": [*_, str(name)]}:
-            return columns.get(name.lower())
-        case {"class": "CAST"}:
-            return _cast_type(node)
-        case {"class": "CONSTANT", "literal": {"kind": str(kind)}}:
-            return {"STRING": pa.string(), "INTEGER": pa.int64(), "BOOLEAN": pa.bool_()}.get(kind, pa.float64())
-        case {"class": "FUNCTION", "function_name": str(name), "arguments": arguments}:
-            if name in _TIMES:
-                return TIMESTAMP
-            if name in _NUMBERS:
-                return pa.float64()
-            inner = [argument["expression"] for argument in arguments]
-            if name in _SAME_TYPE or name in ("+", "-", "*", "/"):
-                return next((kind for one in inner if (kind := _type_of(one, columns)) is not None), None)
-    return None
+def _is_null(node: Node) -> bool:
+    return bool(node.get("literal", {}).get("kind") == _NULL["literal"]["kind"])
 
 
-def _cast_type(node: Mapping[str, Any]) -> Any:
-    return _named_type(node.get("type_expr", {}))
+def _function(node: object) -> str:
+    """Return the name of the function that a node calls, or an empty string."""
+    return str(node["function_name"]).lower() if isinstance(node, dict) and node.get("class") == "FUNCTION" else ""
 
 
-def _named_type(node: Mapping[str, Any]) -> Any:
-    match node:
-        case {"type_name": "list", "children": [element]}:
-            kind = _named_type(element)
-            return None if kind is None else pa.list_(kind)
-        case {"type_name": str(name)}:
-            return _NAMED.get(name.upper())
-    return None
+def _arguments(call: Node) -> list[Node]:
+    return [argument["expression"] for argument in call["arguments"]]
+
+
+def _marker(name: str) -> Node:
+    return {"class": "PARAMETER", "type": "VALUE_PARAMETER", "identifier": name}
+
+
+def _coalesce(node: Node, markers: list[str]) -> None:
+    _replace(node, _operator("COALESCE", dict(node), *map(_marker, markers)))
+
+
+def _operator(name: str, *operands: Node) -> Node:
+    return {"class": "OPERATOR", "type": f"OPERATOR_{name}", "children": list(operands)}
+
+
+def _replace(node: Node, replacement: Node) -> None:
+    """Replace an expression in place. Its name as a result column is preserved."""
+    alias = node.get("alias") or node.get("column_names", [""])[-1]
+    node.clear()
+    node.update(replacement, alias=alias)

@@ -26,12 +26,14 @@ from dsdbd.sql.worker.advice import table_advice
 from dsdbd.sql.worker.catalog_access import table_names, translate_catalog_statement
 from dsdbd.sql.worker.daemon_link import RequestFailed
 from dsdbd.sql.worker.instance import SCHEMA_PREFIX
+from dsdbd.sql.worker.parameter_values import numeric_cast_edits
+from dsdbd.sql.worker.temporal_literals import literal_edits
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from dsdbd.sql.worker.daemon_link import DaemonLink
-    from dsdbd.sql.worker.instance import Instance
+    from dsdbd.sql.worker.instance import Instance, Parameters
 
 _VIEW_SCHEMA = re.compile(rf"\b{SCHEMA_PREFIX}\d+\.")
 
@@ -63,7 +65,7 @@ class BoundStatement(msgspec.Struct, kw_only=True):
     order_edits: list[Edit] = []
     """The edits that order ``first`` and ``last``."""
     renamed: Mapping[str, str] = {}
-    """The column names that have replaced identifiers, by identifier."""
+    """The replacements of identifiers and literals, by their original text."""
 
     @property
     def all_edits(self) -> list[Edit]:
@@ -71,9 +73,14 @@ class BoundStatement(msgspec.Struct, kw_only=True):
         return [*self.edits.values(), *self.order_edits]
 
     @property
+    def query(self) -> str:
+        """The query for DuckDB, without EXPLAIN."""
+        return edited(self.written, self.all_edits)
+
+    @property
     def text(self) -> str:
         """The statement for DuckDB."""
-        return self.explain + edited(self.written, self.all_edits)
+        return self.explain + self.query
 
     def warning(self) -> str:
         """Return a warning if the statement reads a field without the columns for its other types."""
@@ -106,18 +113,20 @@ class Binder:
         self._client = client
         self._found: dict[tuple[str, ...], protocol.FoundTable | None] = {}
 
-    def bind(self, text: str) -> BoundStatement:
-        """Return the statement with views for its tables."""
+    def bind(self, text: str, parameters: Parameters = ()) -> BoundStatement:
+        """Return the statement with views for its tables, and with casts that are wide enough for the parameters."""
         explain, query = split_explain(text)
         written, relations = translate_catalog_statement(query, self._client, self._daemon)
         bound = self._bind_tables(explain, written, relations, {}, is_translated=written != query)
+        bound, literals = self._with_exact_values(bound, parameters)
         if new_names := renamed_columns([table.columns for table in bound.tables]):
-            edits, used = rename_identifiers(Source(written), new_names, bound.edits.values())
+            edits, used = rename_identifiers(Source(bound.written), new_names, bound.edits.values())
             if edits:
                 # If the statement also uses a numbered name itself, both spellings mean the same column.
                 restored = {old: new for old, new in used.items() if new.lower() not in bound.statement.columns}
-                bound = self._bind_tables(explain, edited(written, edits), relations, used, is_translated=True)
+                bound = self._bind_tables(explain, edited(bound.written, edits), relations, used, is_translated=True)
                 bound.renamed = restored
+        bound.renamed = {**bound.renamed, **literals}
         if not bound.statement.functions.isdisjoint(ORDERED):
             time_columns = {table.name.start: _precise_time(table.columns) for table in bound.tables}
             bound.order_edits = order_by_time(bound.statement, Source(bound.written), time_columns)
@@ -130,6 +139,17 @@ class Binder:
         missing = [path for path in dict.fromkeys(paths) if path not in self._found]
         self._found.update(zip(missing, self._daemon.find_tables(missing), strict=True))
         return [self._found[path] for path in paths]
+
+    def _with_exact_values(
+        self, bound: BoundStatement, parameters: Parameters
+    ) -> tuple[BoundStatement, dict[str, str]]:
+        """Return the statement without literals that DuckDB rejects and casts that round, and the new spellings."""
+        edits = literal_edits(bound, self._instance, self._client.literal_context)
+        edits |= dict.fromkeys(numeric_cast_edits(bound.statement.tree, parameters), "DECIMAL")
+        if edits:
+            text = edited(bound.written, list(edits))
+            bound = self._bind_tables(bound.explain, text, bound.relations, {}, is_translated=True)
+        return bound, {old: edit.text for edit, old in edits.items() if edit.text != "DOUBLE"}
 
     def _bind_tables(
         self, explain: str, text: str, relations: Mapping[str, Any], renamed: Mapping[str, str], *, is_translated: bool

@@ -2,20 +2,94 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import datetime
+import uuid
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import duckdb
+import pyarrow as pa
 
 from dsdbd.sql.answer import Description
-from dsdbd.sql.statements.parameters import parameter_types, sample_value
+from dsdbd.sql.catalog.types import postgres_type
+from dsdbd.sql.statements.parameters import parameter_names
+from dsdbd.sql.worker.parameter_types import FATAL_ERRORS, TEXT, TIMESTAMPTZ, base_type, infer_types
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from dsdbd.sql.worker.binding import BoundStatement
     from dsdbd.sql.worker.instance import Instance
 
 
-def describe(bound: BoundStatement, instance: Instance) -> Description:
-    """Return the description of a statement. Raises DuckDB's errors."""
-    columns = {column.name: column.type for relation in bound.relations.values() for column in relation.schema}
-    columns |= {column.name.lower(): column.value_type for one in bound.tables for column in one.columns}
-    types = parameter_types(bound.statement.tree, columns)
-    samples = {name: sample_value(kind) for name, kind in types.items()}
-    return Description(tuple(types.values()), instance.describe(bound.text, samples))
+class _Type(NamedTuple):
+    """The Arrow type that clients are told, and a value like those that they then send."""
+
+    arrow: Any
+    sample: object
+
+
+_TYPES = {
+    TEXT: _Type(pa.string(), ""),
+    "BOOLEAN": _Type(pa.bool_(), False),
+    "SMALLINT": _Type(pa.int16(), 1),
+    "INTEGER": _Type(pa.int32(), 1),
+    "UINTEGER": _Type(pa.uint32(), 1),
+    "BIGINT": _Type(pa.int64(), 1),
+    "FLOAT": _Type(pa.float32(), 1.0),
+    "DOUBLE": _Type(pa.float64(), 1.0),
+    # Clients are only told "numeric", so a value keeps all its digits.
+    "DECIMAL": _Type(pa.decimal128(38), Decimal("1.000")),
+    "BLOB": _Type(pa.binary(), b""),
+    "UUID": _Type(pa.uuid(), uuid.UUID(int=0)),
+    "DATE": _Type(pa.date32(), datetime.date(1970, 1, 1)),
+    "TIME": _Type(pa.time64("us"), datetime.time()),
+    "TIMESTAMP": _Type(pa.timestamp("us"), datetime.datetime(1970, 1, 1)),
+    TIMESTAMPTZ: _Type(pa.timestamp("us", "UTC"), datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)),
+    "INTERVAL": _Type(pa.month_day_nano_interval(), datetime.timedelta(days=1)),
+}
+_CLOSEST = {
+    **dict.fromkeys(("TINYINT", "UTINYINT", "USMALLINT"), "INTEGER"),
+    **dict.fromkeys(("UBIGINT", "HUGEINT", "UHUGEINT"), "DECIMAL"),
+    **dict.fromkeys(("TIMESTAMP_S", "TIMESTAMP_MS"), "TIMESTAMP"),
+}
+"""For types that PostgreSQL does not have. All other types, such as JSON and TIMESTAMP_NS, are sent as text."""
+_DECLARED = {postgres_type(kind.arrow).name: name for name, kind in _TYPES.items() if name != TEXT}
+_DECLARED |= {f"_{postgresql}": f"{name}[]" for postgresql, name in _DECLARED.items()}
+"""DuckDB's types by PostgreSQL's names. Strings are omitted, because DuckDB converts them to the type it needs."""
+
+
+def describe(bound: BoundStatement, instance: Instance, declared_types: Sequence[str]) -> Description:
+    """Return the description of a statement. Raises DuckDB's errors.
+
+    ``declared_types`` has the PostgreSQL type that the client declared for each parameter, or an empty string.
+    """
+    names = parameter_names(bound.statement.tree)
+    declared = {str(number): kind for number, kind in enumerate(declared_types, 1) if kind}
+    found = {name: _DECLARED[kind] for name, kind in declared.items() if kind in _DECLARED}
+    if not found.keys() >= set(names):
+        found = infer_types(instance, bound.query, found) | found
+    types = {name: _type(found.get(name, TEXT)) for name in names}
+    return Description(tuple(kind.arrow for kind in types.values()), _columns(bound, instance, types))
+
+
+def _type(name: str) -> _Type:
+    if name.endswith("[]") and not name.endswith("[][]"):
+        element = _type(name.removesuffix("[]"))
+        return _Type(pa.list_(element.arrow), [element.sample])
+    name = base_type(name)
+    return _TYPES.get(_CLOSEST.get(name, name), _TYPES[TEXT])
+
+
+def _columns(bound: BoundStatement, instance: Instance, types: dict[str, _Type]) -> Any:
+    """Return the schema of the result. DuckDB types an integer by its size, so assume large values if possible."""
+    samples = {name: kind.sample for name, kind in types.items()}
+    large = {name: duckdb.Value(1, duckdb.sqltypes.BIGINT) for name, kind in types.items() if kind.arrow == pa.int64()}
+    try:
+        return instance.describe(bound.text, samples | large)
+    except FATAL_ERRORS:
+        raise
+    except duckdb.Error:
+        if not large:
+            raise
+        return instance.describe(bound.text, samples)

@@ -5,10 +5,11 @@ from __future__ import annotations
 import functools
 import itertools
 import warnings
-from collections.abc import Callable, Hashable, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 import duckdb
+import msgspec
 
 from dsdbd.sql.answer import SqlError
 from dsdbd.sql.catalog.formatting.macros import add_formatting_functions
@@ -137,6 +138,27 @@ class Instance:
         """Return the Arrow schema of a statement's rows, given a value for each parameter. Raises DuckDB's errors."""
         parameters: Any = list(samples.values()) if all(map(str.isdecimal, samples)) else dict(samples)
         return self._connection.sql(self._reading(text), params=parameters or None).limit(0).to_arrow_table().schema
+
+    def parameter_types(self, text: str) -> dict[str, str]:
+        """Return the types of the parameters that the binder resolves. Raises DuckDB's errors."""
+        # The public API has no access to them: duckdb_prepared_statements() reports UNKNOWN for every parameter, and
+        # json_serialize_plan() rejects Arrow scans.
+        parameters = self._connection._bind(self._reading(text))[2]
+        return {name: str(kind) for name, kind in parameters if str(kind) not in ("UNKNOWN", "INVALID", '"NULL"')}
+
+    def unparse(self, tree: object) -> str:
+        """Return the text of a syntax tree. Raises DuckDB's errors."""
+        found = self._parser.execute("SELECT json_deserialize_sql(?)", [msgspec.json.encode(tree).decode()]).fetchall()
+        return str(found[0][0])
+
+    def rejected_literals(self, literals: Collection[tuple[str, str]]) -> set[tuple[str, str]]:
+        """Return the pairs of a string and a type name for which a cast fails."""
+        rejected = set()
+        for type_name in {type_name for _, type_name in literals}:
+            query = f"SELECT text FROM unnest(?) AS texts (text) WHERE TRY_CAST(text AS {type_name}) IS NULL"  # noqa: S608
+            texts = [text for text, kind in literals if kind == type_name]
+            rejected |= {(text, type_name) for (text,) in self._parser.execute(query, [texts]).fetchall()}
+        return rejected
 
     def close(self) -> None:
         """Free the instance's memory and temporary files."""

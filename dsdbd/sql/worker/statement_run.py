@@ -15,6 +15,7 @@ from dsdbd.sql.statements.statement import written_place
 from dsdbd.sql.worker.binding import Binder
 from dsdbd.sql.worker.description import describe
 from dsdbd.sql.worker.duckdb_errors import to_sql_error
+from dsdbd.sql.worker.parameter_values import duckdb_values
 from dsdbd.sql.worker.pushdown import keeps_column_names, pushed_down
 
 if TYPE_CHECKING:
@@ -43,14 +44,15 @@ class StatementRun:
         """Return the parameter types and the result columns of a statement."""
         with self._translating_errors():
             bound = self._bind(text)
-            found = describe(bound, self._instance)
+            found = describe(bound, self._instance, self._client.parameter_types)
         return Description(found.parameters, self._with_names(found.schema, found.schema.names))
 
     def send_rows(self, text: str, parameters: Parameters) -> protocol.Frame:
         """Run a statement and send its rows, except for the last message, which is returned."""
         with self._translating_errors():
-            bound = self._bind(text)
-            batch, names = self._start(bound, parameters)
+            bound = self._bind(text, parameters)
+            values = duckdb_values(parameters, bound.query, self._instance, self._client.literal_context)
+            batch, names = self._start(bound, values)
         schema = self._with_names(self._reader.schema, names)
         warning = bound.warning()
         payload = None if batch is not None else protocol.encode_rows(schema)
@@ -79,10 +81,10 @@ class StatementRun:
                 self._instance.unregister(name)
             self._instance.drop_old_views()
 
-    def _bind(self, text: str) -> BoundStatement:
+    def _bind(self, text: str, parameters: Parameters = ()) -> BoundStatement:
         instance = self._instance
         instance.set_time_zone(self._client.time_zone)
-        bound = self._bound = Binder(instance, self._daemon, self._client).bind(text)
+        bound = self._bound = Binder(instance, self._daemon, self._client).bind(text, parameters)
         instance.is_modified |= "setseed" in bound.statement.functions
         for name, relation in bound.relations.items():
             instance.register(name, relation)

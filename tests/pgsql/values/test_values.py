@@ -23,6 +23,7 @@ from dsdbd.pgsql.values.rows import encode_rows, slices
 from dsdbd.pgsql.values.text import to_text
 from dsdbd.pgsql.values.types import type_of_oid
 from dsdbd.sql.catalog.types import postgres_type
+from dsdbd.sql.literals.timestamps import Context
 from tests.helpers.examples import examples
 
 if TYPE_CHECKING:
@@ -139,4 +140,4 @@ def test_parameters_are_those_of_the_client(example: tuple[Any, Any], binary: bo
     data = bytes(dumper.dump(value) or b"")
     # Without a number the client leaves the type to the server.
     kind = type_of_oid(dumper.oid) if dumper.oid else postgres_type(expected)
-    assert decode(data, kind, is_binary=dumper.format == Format.BINARY, zone="UTC") == value
+    assert decode(data, kind, is_binary=dumper.format == Format.BINARY, context=Context()) == value

@@ -34,8 +34,9 @@ ZONES = (
 ).split()
 DATES = (
     "{y:04}-{m:02}-{d:02}|{y}-{m}-{d}|{y:04}/{m:02}/{d:02}|{m}/{d}/{y}|{d}.{m}.{y}|{m:02}-{d:02}-{yy:02}|"
-    "{y:04}{m:02}{d:02}|{yy:02}{m:02}{d:02}|{name} {d}, {y}|{d} {name} {y}|{y}-{name}-{d}|{d}-{name}-{yy:02}|{name}-{d}-{y}|"
-    "{y} {name} {d}|Tue, {d} {name} {y}|{y:04}.{doy:03}|J{julian}|{yy} {name} {d}|{y} {m} {d}|{d} {name} {yy}"
+    "{y:04}{m:02}{d:02}|{yy:02}{m:02}{d:02}|{name} {d}, {y}|{d} {name} {y}|{y}-{name}-{d}|{d}-{name}-{yy:02}|"
+    "{name}-{d}-{y}|{y} {name} {d}|Tue, {d} {name} {y}|{y:04}.{doy:03}|J{julian}|{yy} {name} {d}|"
+    "{y} {m} {d}|{d} {name} {yy}"
 ).split("|")
 TIMES = (
     "{h:02}:{m:02}:{s:02}|{h}:{m:02}|{h:02}:{m:02}:{s:02}.{f}|{h:02}{m:02}{s:02}|{h:02}{m:02}|{h}:{m:02} PM|"

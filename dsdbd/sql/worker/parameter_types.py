@@ -1,0 +1,221 @@
+"""Infers the types of a statement's parameters with DuckDB's binder, which never runs the statement."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import TYPE_CHECKING, Any
+
+import duckdb
+
+from dsdbd.sql.statements.parameters import FRACTION, Probe, Use, substitute
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+
+    from dsdbd.sql.worker.instance import Instance
+
+TEXT, TIMESTAMPTZ = "VARCHAR", "TIMESTAMP WITH TIME ZONE"
+TEMPORAL = {TIMESTAMPTZ: "timestamptz", **{name.upper(): name for name in ("date", "interval", "time", "timestamp")}}
+"""PostgreSQL's names for the types that ``parse_temporal`` reads."""
+_SMALL_INTEGERS = ("TINYINT", "UTINYINT", "SMALLINT", "USMALLINT", "INTEGER")
+_INTEGERS = (*_SMALL_INTEGERS, "UINTEGER", "BIGINT")
+NUMBERS = (*_INTEGERS, "UBIGINT", "HUGEINT", "UHUGEINT", "FLOAT", "DECIMAL", "DOUBLE")
+"""The numeric types, ordered so that a later type accepts more of the values that a client may send."""
+_CANDIDATES = (
+    TEXT,
+    "DOUBLE",
+    "FLOAT",
+    "BIGINT",
+    "INTEGER",
+    TIMESTAMPTZ,
+    "INTERVAL",
+    "VARCHAR[]",
+    "DOUBLE[]",
+    "BOOLEAN",
+)
+"""The types to try for an argument of an overloaded function. Like PostgreSQL, prefer text and then double."""
+_TYPE_ERRORS = (
+    "No function matches",
+    "Could not choose",
+    "Cannot compare",
+    "Cannot mix",
+    "Cannot combine",
+    "Cannot deduce",
+)
+FATAL_ERRORS = (duckdb.FatalException, duckdb.InternalException, duckdb.OutOfMemoryException)
+_MAX_BINDS = 64
+_MAX_BOUND_CHARS = 400_000
+"""The search ends at either limit, so its cost is linear in the size of the statement."""
+
+
+def infer_types(instance: Instance, query: str, declared: Mapping[str, str]) -> dict[str, str]:
+    """Return DuckDB's type for each parameter whose context determines one.
+
+    An invalid statement is not reported here, but when it is described or run.
+
+    Args:
+        instance: The instance that has the tables of the statement.
+        query: A query without EXPLAIN.
+        declared: The types that some parameters are known to have.
+
+    """
+    found = infer_tree_types(instance, instance.parse(query).tree, declared)
+    # DuckDB may have rejected only the probe. It can still resolve the simple cases in the statement itself.
+    return _attempt(instance.parameter_types, query) or {} if found is None else found
+
+
+def infer_tree_types(instance: Instance, tree: object, declared: Mapping[str, str]) -> dict[str, str] | None:
+    """Like ``infer_types``, for a syntax tree. Return None if DuckDB rejects the probe."""
+    return _attempt(lambda probe: _Search(instance, probe, declared).run(), Probe(tree))
+
+
+def _attempt(function: Callable[[Any], dict[str, str]], argument: object) -> dict[str, str] | None:
+    try:
+        return function(argument)
+    except FATAL_ERRORS:
+        raise
+    except duckdb.Error:
+        return None
+
+
+def base_type(name: str) -> str:
+    """Return the name of a type without the precision and scale of a decimal."""
+    return "DECIMAL" + name.partition(")")[2] if name.startswith("DECIMAL(") else name
+
+
+class _Search:
+    """Binds a probe repeatedly. When the binder stops at a parameter, tries types until the binder accepts one."""
+
+    def __init__(self, instance: Instance, probe: Probe, declared: Mapping[str, str]) -> None:
+        self._instance = instance
+        self._probe = probe
+        self._uses = probe.uses
+        self._text = instance.unparse(probe.tree)
+        self._binds_left = min(_MAX_BINDS, max(_MAX_BOUND_CHARS // len(self._text), 4))
+        self._chosen = {marker: declared[use.parameter] for marker, use in self._uses.items() if _is_in(use, declared)}
+        """The type of each marker that is replaced by a sample value."""
+        self._resolved: dict[str, str] = {}
+        """The type of each marker that the binder has resolved."""
+
+    def run(self) -> dict[str, str]:
+        """Return the type of each parameter."""
+        self._resolved = self._bind({})
+        while self._binds_left > 0 and self._unknown():
+            if markers := self._blocked():
+                if not self._choose(markers):
+                    break
+            elif not self._continue():
+                break
+        if self._binds_left <= 0:
+            self._choose_remaining()
+        elif self._probe.has_fraction:
+            self._allow_fractions()
+        return self._by_parameter()
+
+    def _bind(self, expressions: Mapping[str, str]) -> dict[str, str]:
+        self._binds_left -= 1
+        samples = {marker: _sample(kind) for marker, kind in (self._resolved | self._chosen).items()}
+        return self._instance.parameter_types(substitute(self._text, {FRACTION: "NULL", **samples, **expressions}))
+
+    def _continue(self) -> bool:
+        """Bind again, which gets past functions that need a constant, such as ``range($1::int)``. Return if it did."""
+        count = len(self._resolved)
+        self._resolved |= self._bind({})
+        return len(self._resolved) > count
+
+    def _unknown(self) -> dict[str, Use]:
+        return {one: use for one, use in self._uses.items() if one not in self._resolved and one not in self._chosen}
+
+    def _blocked(self) -> list[str]:
+        """Return the markers with the role at which the binder has stopped; none if it has resolved everything."""
+        unknown = self._unknown()
+        reached = [use for use in unknown.values() if use.reached in self._resolved]
+        waiting = reached or [use for use in unknown.values() if not use.reached and not use.is_list]
+        if not waiting:
+            return []
+        role = min(waiting, key=lambda use: (-use.depth, use.offset)).role
+        return [marker for marker, use in unknown.items() if use.role == role]
+
+    def _choose(self, markers: Sequence[str]) -> bool:
+        """Choose a type for some markers. Return False if the statement has an error that no type avoids."""
+        use = self._uses[markers[0]]
+        # The binder checks the arguments of a table function only if none of them is a parameter.
+        muted = {
+            one: "NULL" for one, other in self._unknown().items() if other.table_function == use.table_function != 0
+        }
+        plausible = []
+        for kind in dict.fromkeys(self._candidates(use)):
+            try:
+                resolved = self._bind(muted | dict.fromkeys(markers, _sample(kind)))
+            except FATAL_ERRORS:
+                raise
+            except duckdb.Error as error:
+                plausible += [] if any(words in str(error) for words in _TYPE_ERRORS) else [kind]
+            else:
+                self._resolved |= resolved
+                self._chosen |= dict.fromkeys(markers, kind)
+                return True
+        # With this type the client gets the statement's real error, not an error about the parameter.
+        self._chosen |= dict.fromkeys(markers, plausible[0]) if plausible else {}
+        return False
+
+    def _candidates(self, use: Use) -> list[str]:
+        """Return the types to try for a use, in the order of preference."""
+        elsewhere = self._by_parameter().get(use.parameter)
+        preferred = [] if elsewhere is None else [elsewhere]
+        peer = self._resolved.get(use.peer)
+        if peer is None:
+            return [*preferred, *_CANDIDATES]
+        if base_type(peer) in NUMBERS:
+            is_division = use.operator == "/" and peer in _INTEGERS
+            number = "DOUBLE" if is_division else "BIGINT" if peer in _SMALL_INTEGERS else peer
+            return [number, *preferred, peer, *_CANDIDATES]
+        # PostgreSQL would take $1 in "now() - $1" for a timestamp, but clients of DSDB have always sent an interval.
+        moved = ["INTERVAL"] if use.is_beside_time else []
+        return [*preferred, *moved, peer, "INTERVAL", "DOUBLE", TIMESTAMPTZ, *_CANDIDATES]
+
+    def _choose_remaining(self) -> None:
+        """Make the remaining operands of arithmetic doubles, or intervals if they are added to a time."""
+        for marker, use in self._unknown().items():
+            if use.operator:
+                self._chosen[marker] = "INTERVAL" if use.is_beside_time else "DOUBLE"
+
+    def _allow_fractions(self) -> None:
+        """Change integers that PostgreSQL treats as fractional, as in ``extract(hour FROM time) > $1``."""
+        integers = {marker: f"${marker}" for marker, kind in self._resolved.items() if kind in _INTEGERS}
+        if not integers:
+            return
+        # This fails if the statement passes such a value to a function of integers.
+        resolved = _attempt(self._bind, {FRACTION: "0.5", **integers}) or {}
+        for marker, use in self._uses.items():
+            kind = resolved.get(marker) or resolved.get(use.peer, "")
+            if kind.startswith("DECIMAL") and self._resolved.get(marker, self._chosen.get(marker)) in _INTEGERS:
+                self._resolved[marker] = kind
+
+    def _by_parameter(self) -> dict[str, str]:
+        """Return the type of each parameter. Types that the binder has resolved precede those that were chosen."""
+        found: defaultdict[str, list[str]] = defaultdict(list)
+        uses = sorted(self._uses.items(), key=lambda item: item[1].offset)
+        for types in (self._resolved, self._chosen):
+            for marker, use in uses:
+                if marker in types:
+                    found[use.parameter].append(types[marker] + ("[]" if use.is_list else ""))
+        return {name: _common(types) for name, types in found.items()}
+
+
+def _is_in(use: Use, declared: Mapping[str, str]) -> bool:
+    return use.parameter in declared and not use.is_list
+
+
+def _common(types: Sequence[str]) -> str:
+    """Return the first type, or the widest of the numbers if the first type is a number."""
+    if base_type(types[0]) not in NUMBERS:
+        return types[0]
+    return max((kind for kind in types if base_type(kind) in NUMBERS), key=lambda kind: NUMBERS.index(base_type(kind)))
+
+
+def _sample(kind: str) -> str:
+    """Return a constant of a type. Some functions reject NULL, or return NULL without a type."""
+    values = dict.fromkeys(NUMBERS, "1") | {"DECIMAL": "0", TEXT: "''", "BOOLEAN": "TRUE", "INTERVAL": "'1 day'"}
+    value = values.get(base_type(kind), "NULL")
+    return f"CAST({value} AS {kind})"

@@ -1,0 +1,89 @@
+"""Prepares parameter values for DuckDB, which would otherwise round some of them or read them differently."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Mapping
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any
+
+import duckdb
+
+from dsdbd.sql.literals.values import TypedText, parse_temporal
+from dsdbd.sql.statements.statement import Edit, nodes
+from dsdbd.sql.worker.parameter_types import NUMBERS, TEMPORAL, base_type, infer_types
+from dsdbd.sql.worker.temporal_literals import is_unusual_temporal
+
+if TYPE_CHECKING:
+    from dsdbd.sql.literals.timestamps import Context
+    from dsdbd.sql.worker.instance import Instance, Parameters
+
+_FRACTION = re.compile(r"[+-]?+(?:\d{0,38}+\.\d{1,38}+(?:[eE][+-]?\d\d?)?|\d{1,38}+[eE]-\d\d?)", re.ASCII)
+_DEFAULT_WHOLE_DIGITS, _DEFAULT_SCALE, _MAX_DIGITS = 15, 3, 38
+"""DuckDB's ``numeric`` without a precision is DECIMAL(18, 3)."""
+
+
+def duckdb_values(parameters: Parameters, query: str, instance: Instance, context: Context) -> Parameters:
+    """Return the values to bind to a query.
+
+    DuckDB casts a string to the type that it is compared with, so it would read "0.9" as 1 next to an integer. Such
+    numbers, and dates, times and intervals in PostgreSQL's syntax, are therefore converted first.
+    """
+    values = _by_name(parameters)
+    strings = {name: value for name, value in values.items() if isinstance(value, str)}
+    unsafe = [name for name, text in strings.items() if _FRACTION.fullmatch(text) or is_unusual_temporal(text, context)]
+    if unsafe:
+        types = {name.lower(): kind for name, kind in infer_types(instance, query, {}).items()}
+        values |= {name: _converted(strings[name], types.get(name.lower(), ""), context) for name in unsafe}
+    bound = {name: _duckdb_value(value) for name, value in values.items()}
+    return bound if isinstance(parameters, Mapping) else list(bound.values())
+
+
+def numeric_cast_edits(tree: object, parameters: Parameters) -> list[Edit]:
+    """Return the edits that widen ``$1::numeric`` if DuckDB's default precision would round the value."""
+    values = {name.lower(): value for name, value in _by_name(parameters).items()}
+    casts: list[tuple[Any, list[Decimal]]] = []
+    for node in nodes(tree) if values else ():
+        match node:
+            case {"class": "CAST", "child": {"class": "PARAMETER", "identifier": str(name)}, "type_expr": target}:
+                target = target["children"][0] if target.get("type_name") == "list" else target
+                if target.get("type_name", "").upper() in ("DECIMAL", "NUMERIC") and not target["children"]:
+                    casts.append((target, _decimals(values.get(name.lower()))))
+    numbers = [number for _, found in casts for number in found]
+    whole = max([_DEFAULT_WHOLE_DIGITS, *(number.adjusted() + 1 for number in numbers)])
+    scale = max([_DEFAULT_SCALE, *(-int(number.as_tuple().exponent) for number in numbers)])
+    if (whole, scale) == (_DEFAULT_WHOLE_DIGITS, _DEFAULT_SCALE):
+        return []
+    wide = f"DECIMAL({whole + scale}, {scale})" if whole + scale <= _MAX_DIGITS else "DOUBLE"
+    return list({Edit(target["query_location"], target["query_location_length"], wide) for target, _ in casts})
+
+
+def _by_name(parameters: Parameters) -> dict[str, object]:
+    if isinstance(parameters, Mapping):
+        return dict(parameters)
+    return {str(number): value for number, value in enumerate(parameters, 1)}
+
+
+def _decimals(value: object) -> list[Decimal]:
+    """Return the finite numbers in a value."""
+    if isinstance(value, list):
+        return [number for item in value for number in _decimals(item)]
+    is_number = type(value) in (int, float, Decimal) or (isinstance(value, str) and _FRACTION.fullmatch(value))
+    return [number] if is_number and (number := Decimal(str(value))).is_finite() else []
+
+
+def _converted(text: str, type_name: str, context: Context) -> object:
+    """Return a string as a value of the type that its place in the statement has, or unchanged."""
+    if base_type(type_name) in NUMBERS and _FRACTION.fullmatch(text):
+        return float(text) if type_name == "DOUBLE" else Decimal(text)
+    if type_name in TEMPORAL:
+        with contextlib.suppress(ValueError, OverflowError):
+            return parse_temporal(text, TEMPORAL[type_name], context)
+    return text
+
+
+def _duckdb_value(value: object) -> object:
+    if isinstance(value, TypedText):
+        return duckdb.Value(value.text, duckdb.sqltypes.DuckDBPyType(value.type))
+    return [_duckdb_value(item) for item in value] if isinstance(value, list) else value
