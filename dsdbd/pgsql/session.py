@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Any
+from concurrent.futures import ThreadPoolExecutor
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
 import structlog
@@ -39,8 +40,12 @@ if TYPE_CHECKING:
     from dsdbd.sql.answer import Description
 
 log = structlog.get_logger("pgsql")
+_Result = TypeVar("_Result")
 _INLINE_CHARS = 2_000
 """Statements and parameters up to this length are parsed on the event loop, in a millisecond or two."""
+_LARGE_CHARS = 64 << 10
+_LARGE_PARSER = ThreadPoolExecutor(1, thread_name_prefix="dsdb-pgsql")
+"""Larger input can take seconds to parse, so it must not occupy the threads that the rest of the node shares."""
 _UNKNOWN = (0, 705)
 """Types of parameters that the client leaves to the server."""
 
@@ -213,7 +218,7 @@ class Session:
                 decode(value, type_of_oid(oid), is_binary=is_binary, context=context)
                 for value, oid, is_binary in zip(message.parameters, types, formats, strict=True)
             )
-            parameters = list(values) if size_bytes <= _INLINE_CHARS else await asyncio.to_thread(list, values)
+            parameters = await _without_blocking(lambda: list(values), size_bytes)
         portal = Portal(prepared.command, parameters, message.result_formats, prepared.told)
         if not message.portal:
             await self._runner.close_portal("")
@@ -317,7 +322,14 @@ async def _parsed(text: str) -> list[Command]:
         raise PgsqlError(
             SqlState.TOO_LARGE, f"the statement has {len(text)} characters, and may have {MAX_QUERY_CHARS}"
         )
-    return parse(text) if len(text) <= _INLINE_CHARS else await asyncio.to_thread(parse, text)
+    return await _without_blocking(lambda: parse(text), len(text))
+
+
+async def _without_blocking(work: Callable[[], _Result], size: int) -> _Result:
+    """Parse client input of some size, in a thread unless it is small."""
+    if size <= _INLINE_CHARS:
+        return work()
+    return await asyncio.get_running_loop().run_in_executor(_LARGE_PARSER if size > _LARGE_CHARS else None, work)
 
 
 def _question_of(command: Command | None) -> Question | None:

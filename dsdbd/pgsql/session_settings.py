@@ -130,6 +130,8 @@ class SessionSettings:
         key, name = name.lower(), canonical_name(name)
         if value is None:
             value = self._initial_value(name)
+        elif name == "DateStyle" and value.strip().upper() == "ISO":
+            value = self.get(name) or value  # the order of day and month is unchanged
         if len(name) + len(value) + self._size_chars(without=name) > MAX_SQL_SETTINGS_CHARS:
             message = f"the settings of a session are limited to {MAX_SQL_SETTINGS_CHARS} characters"
             raise PgsqlError(SqlState.TOO_LARGE, message, "Pass large values as parameters.")

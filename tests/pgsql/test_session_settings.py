@@ -79,6 +79,12 @@ def test_values_that_cannot_be_had(name: str, value: str) -> None:
         SessionSettings({}, "", is_admin=True).set(name, value)
 
 
+def test_date_style_keeps_its_field_order() -> None:
+    settings = SessionSettings({"DateStyle": "ISO, DMY"}, "", is_admin=True)
+    settings.set("DateStyle", "iso")
+    assert settings.get("DateStyle") == "ISO, DMY"
+
+
 def test_settings_of_duckdb_have_no_effect() -> None:
     assert not SessionSettings({}, "", is_admin=True).set("threads", "1")
 

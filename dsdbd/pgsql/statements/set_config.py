@@ -35,7 +35,8 @@ def parse_set_config(reader: TokenReader, text: str, end: int) -> SetConfig | No
     first = next((index for index, call in enumerate(calls) if call is not None), None)
     if first is None or reader.next is not END:
         return None
-    names, arguments = [], []
+    names: list[str] = []
+    arguments = []
     for call in calls[first:]:
         if call is None:
             return None
