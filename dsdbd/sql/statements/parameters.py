@@ -9,6 +9,7 @@ disagree. The probe is only bound, never run. It differs from the statement in t
 - ``f($1)`` becomes ``CASE WHEN $reached THEN f($1) END``, so that the binder reveals where it has stopped.
 - ``a < f($1)`` becomes ``coalesce(a, f($1)) IS NULL``. The binder defers the error of a comparison, and discards it if
   it then stops at another parameter.
+- Unused common table expressions are referenced, because the binder would skip them.
 - A parameter in a row, in ``VALUES``, in a ``UNION`` or in ``ANY`` moves into a ``coalesce`` with its counterpart.
 """
 
@@ -30,7 +31,7 @@ _ARITHMETIC = frozenset(("+", "-", "*", "/", "//", "%"))
 _INEQUALITIES = frozenset(
     f"COMPARE_{name}" for name in ("BETWEEN", "GREATERTHAN", "GREATERTHANOREQUALTO", "LESSTHAN", "LESSTHANOREQUALTO")
 )
-_FRACTIONAL_IN_POSTGRESQL = frozenset(("ceil", "ceiling", "date_part", "floor", "round", "sign", "trunc"))
+FRACTIONAL_IN_POSTGRESQL = frozenset(("ceil", "ceiling", "date_part", "floor", "round", "sign", "trunc"))
 _CURRENT_TIMES = frozenset(
     ("time", "now", "current_timestamp", "date_trunc", "time_bucket", "to_timestamp", "date_bin")
 )
@@ -94,7 +95,8 @@ class Probe:
             if _is_parameter(place.node):
                 self._add(place, is_result=id(place.node) in results)
         self._check_comparisons(places)
-        self._wrap([place.node for place in places if _function(place.node) in _FRACTIONAL_IN_POSTGRESQL])
+        self._wrap([place.node for place in places if _function(place.node) in FRACTIONAL_IN_POSTGRESQL])
+        _reference_unused_tables(self.tree["statements"][0], places)
 
     def _add(self, place: _Place, *, is_result: bool) -> None:
         """Replace one occurrence of a parameter."""
@@ -201,6 +203,25 @@ def _shapes(places: list[_Place]) -> dict[int, int]:
         parts = ((key, shapes.get(id(value), value)) for key, value in items if value and key not in _NOT_IN_SHAPE)
         shapes[id(place.node)] = hash(tuple(parts))
     return shapes
+
+
+def _reference_unused_tables(statement: Node, places: list[_Place]) -> None:
+    """Turn ``WITH unused AS (…) query`` into ``WITH unused AS (…) SELECT NULL FROM (query), unused``."""
+    query = statement["node"]
+    tables = (place.node for place in places if isinstance(place.node, dict) and place.node.get("type") == "BASE_TABLE")
+    used = {table["qualified_name"]["path"][-1].lower() for table in tables}
+    if unused := [cte["key"] for cte in query["cte_map"]["map"] if cte["key"].lower() not in used]:
+        source: Node = {"type": "SUBQUERY", "subquery": {"node": query | {"cte_map": {"map": []}}}}
+        for name in unused:
+            table = {"type": "BASE_TABLE", "table_name": name, "qualified_name": {"path": [name]}}
+            source = {"type": "JOIN", "join_type": "INNER", "ref_type": "CROSS", "left": source, "right": table}
+        statement["node"] = {
+            "type": "SELECT_NODE",
+            "cte_map": query["cte_map"],
+            "select_list": [_NULL],
+            "from_table": source,
+            "aggregate_handling": "STANDARD_HANDLING",
+        }
 
 
 def _counterparts(node: Node) -> Iterator[tuple[Node, Node, bool]]:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import duckdb
 
-from dsdbd.sql.statements.parameters import FRACTION, Probe, Use, substitute
+from dsdbd.sql.statements.parameters import FRACTION, FRACTIONAL_IN_POSTGRESQL, Probe, Use, parameter_names, substitute
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -59,9 +59,14 @@ def infer_types(instance: Instance, query: str, declared: Mapping[str, str]) -> 
         declared: The types that some parameters are known to have.
 
     """
-    found = infer_tree_types(instance, instance.parse(query).tree, declared)
-    # DuckDB may have rejected only the probe. It can still resolve the simple cases in the statement itself.
-    return _attempt(instance.parameter_types, query) or {} if found is None else found
+    statement = instance.parse(query)
+    found = _attempt(instance.parameter_types, query) or {}
+    # An integer may be too narrow if it is combined with a declared fraction, or with a function such as extract.
+    may_be_fraction = declared or not statement.functions.isdisjoint(FRACTIONAL_IN_POSTGRESQL)
+    is_narrow = may_be_fraction and any(kind in _INTEGERS for name, kind in found.items() if name not in declared)
+    if not is_narrow and all(name in found or name in declared for name in parameter_names(statement.tree)):
+        return found
+    return infer_tree_types(instance, statement.tree, declared) or found
 
 
 def infer_tree_types(instance: Instance, tree: object, declared: Mapping[str, str]) -> dict[str, str] | None:
