@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from dsdbd.pgsql.messages import server
 from dsdbd.pgsql.messages.client import binary_flags
-from dsdbd.pgsql.row_stream import as_told, columns_changed
+from dsdbd.pgsql.row_stream import as_told, columns_changed, has_open_scales
 from dsdbd.pgsql.values.copy import BINARY_END, BINARY_HEADER, encode_copy, header_line
 from dsdbd.pgsql.values.rows import COPY_DATA, encode_lines, encode_rows
 from dsdbd.pgsql.values.types import modifier_of
@@ -38,7 +38,8 @@ def told_columns(schema: Any, formats: Sequence[int]) -> bytes:
     """The message that describes the rows of a schema."""
     types = schema.types
     kinds = [postgres_type(one) for one in types]
-    return server.columns(schema.names, kinds, [modifier_of(one) for one in types], binary_flags(formats, len(types)))
+    modifiers = [-1 if has_open_scales(schema) else modifier_of(one) for one in types]
+    return server.columns(schema.names, kinds, modifiers, binary_flags(formats, len(types)))
 
 
 class Rows:

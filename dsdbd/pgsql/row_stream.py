@@ -14,6 +14,8 @@ from dsdbd.sql.answer import SqlAnswer
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Sequence
 
+_OPEN_SCALES = {b"scales": b"open"}
+
 
 class RowMemory:
     """Limits the memory that the unread rows of all open cursors on a node use.
@@ -128,13 +130,23 @@ def as_told(batch: Any, told: Any) -> list[pa.Array]:
     if batch.schema.types == told.types:
         return list(batch.columns)
     try:
-        return [_cast(column, kind) for column, kind in zip(batch.columns, told.types, strict=True)]
+        cast = _cast_keeping_scale if has_open_scales(told) else pa.Array.cast
+        return [cast(column, kind) for column, kind in zip(batch.columns, told.types, strict=True)]
     except (pa.ArrowInvalid, pa.ArrowNotImplementedError) as error:
         raise columns_changed() from error
 
 
-def _cast(column: pa.Array, kind: Any) -> pa.Array:
-    """Cast a column. A numeric is not rounded to the described scale, because its scale can depend on a parameter."""
+def with_open_scales(schema: Any) -> Any:
+    """Return a schema whose numeric columns are described without a scale, which can depend on parameter values."""
+    return schema.with_metadata(_OPEN_SCALES)
+
+
+def has_open_scales(schema: Any) -> bool:
+    """Return True for a result of ``with_open_scales``. Otherwise, clients such as JDBC round to the given scale."""
+    return bool(schema.metadata == _OPEN_SCALES)
+
+
+def _cast_keeping_scale(column: pa.Array, kind: Any) -> pa.Array:
     if not pa.types.is_decimal(kind):
         return column.cast(kind)
     if pa.types.is_floating(column.type):

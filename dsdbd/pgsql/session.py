@@ -22,6 +22,7 @@ from dsdbd.pgsql.answer_forms import told_columns
 from dsdbd.pgsql.messages import client, server
 from dsdbd.pgsql.messages.reader import ProtocolViolation
 from dsdbd.pgsql.row_sender import send_rows
+from dsdbd.pgsql.row_stream import with_open_scales
 from dsdbd.pgsql.shelf import Shelf
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState, pgsql_error
 from dsdbd.pgsql.statement_runner import IDLE, Portal, Told
@@ -258,7 +259,8 @@ class Session:
         self._link.send(server.parameter_types(await self._parameter_types(prepared)))
         if isinstance(prepared.command, commands.Question):
             assert prepared.description is not None, "its parameters are known"
-            schema = prepared.told.schema = prepared.description.schema
+            schema = prepared.description.schema
+            schema = prepared.told.schema = with_open_scales(schema) if prepared.description.parameters else schema
         else:
             schema = await self._runner.schema_of(Portal(prepared.command))
         self._link.send(server.NO_ROWS if schema is None else told_columns(schema, ()))

@@ -124,3 +124,15 @@ def test_special_values_round_trip(link: psycopg.Connection[Any]) -> None:
         assert (math.isnan(nan), infinity, span) == (True, -math.inf, timedelta(hours=-1))
     result = link.execute("SELECT %s::timestamptz, %s::interval[]", ["-infinity", '{"1 mon",NULL,P1D}']).pgresult
     assert [result.get_value(0, column) for column in (0, 1)] == [b"-infinity", b'{"1 mon",NULL,"1 day"}']
+
+
+def test_scale_is_not_described_before_the_values_are_known(link: psycopg.Connection[Any]) -> None:
+    """JDBC rounds the values of a numeric column to the described scale."""
+    link.pgconn.prepare(b"", b"SELECT n * $1 FROM m", [1700])
+    described = link.pgconn.describe_prepared(b"")
+    assert (described.ftype(0), described.fmod(0)) == (1700, -1)
+
+
+def test_infinite_results_over_http(server: Daemon) -> None:
+    query = "SELECT 'infinity'::timestamptz, '-infinity'::timestamp, '-infinity'::date, NULL::date, DATE '2026-03-01'"
+    assert server.get("/sql", q=query).json["rows"] == [["infinity", "-infinity", "-infinity", None, "2026-03-01"]]

@@ -36,6 +36,7 @@ except ImportError:
 _PIECE_BYTES = 1 << 22
 _UNITS_NS = {"s": 10**9, "ms": 10**6, "us": 10**3, "ns": 1}
 _MOST_NS = (1 << 63) - 1
+_INFINITE_DAYS = (1 << 31) - 1
 _TIME_WIDTH = 40
 
 
@@ -138,7 +139,10 @@ def _cells_of(array: Any, form: RowForm) -> Cells:
     if types.is_decimal(kind) or kind == pa.uint64():
         return _Texts(array.cast(pa.string()), form.cells)
     if types.is_date(kind):
-        return CellTexts(Column.from_arrow(array.cast(pa.string())), form.cells)
+        texts, days = array.cast(pa.string()), array.cast(pa.int32())
+        for word, number in (("infinity", _INFINITE_DAYS), ("-infinity", -_INFINITE_DAYS)):
+            texts = pc.if_else(pc.equal(days, number), word, texts)
+        return CellTexts(Column.from_arrow(texts), form.cells)
     if types.is_time(kind):
         # Arrow writes all digits of the fraction.
         texts = pc.utf8_rtrim(pc.utf8_rtrim(array.cast(pa.string()), characters="0"), characters=".")
@@ -195,6 +199,8 @@ class _Times:
         """A time whose nanoseconds since 1970 need more than 64 bits."""
         if self._form.unit_ns:
             return str(time * self._unit_ns // self._form.unit_ns)
+        if abs(time) == _MOST_NS:
+            return "infinity" if time > 0 else "-infinity"
         return f"{np.datetime64(time * self._unit_ns // 1000, 'us')}{'' if self._is_local else 'Z'}"
 
 
