@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import re
 from datetime import date, datetime, timedelta
-from zoneinfo import ZoneInfo
 
 import msgspec
 
 from dsdbd.sql.literals.intervals import DAY_US, SECOND_US, clock_microseconds
-from dsdbd.sql.literals.zones import literal_offset_s, zone_offset_s
+from dsdbd.sql.literals.zones import literal_offset_s, named_zone, zone_offset_s
 
 _EPOCH = datetime(1970, 1, 1)
 _EPOCH_JULIAN_DAY = 2_440_588
@@ -248,7 +247,7 @@ class _Fields:
             self._set_clock(0)
             self._set_word("zone", "z")
         elif word == "now" or word in _RELATIVE_DAYS:
-            now = datetime.now(ZoneInfo(self._context.time_zone))
+            now = datetime.now(named_zone(self._context.time_zone))
             days, time_us = divmod((now.replace(tzinfo=None) - _EPOCH) // timedelta(microseconds=1), DAY_US)
             self._set_days(days + _RELATIVE_DAYS.get(word, 0))
             if word == "now":

@@ -34,8 +34,18 @@ def zone_offset_s(name: str, local: datetime) -> int:
     Like PostgreSQL, use the offset before the transition for a skipped time, and the offset after the transition for
     a repeated time. In both cases that is the smaller offset.
     """
-    zone = ZoneInfo(name)
+    zone = named_zone(name)
     return min(int((zone.utcoffset(local.replace(fold=fold)) or timedelta()).total_seconds()) for fold in (0, 1))
+
+
+def named_zone(name: str) -> ZoneInfo:
+    """Return a zone by its name in any case. Raises ValueError, also for the names that only DuckDB knows."""
+    try:
+        return ZoneInfo(name)
+    except (KeyError, OSError, ValueError):
+        if name.lower() not in _names():
+            raise ValueError(name) from None
+        return ZoneInfo(_names()[name.lower()])
 
 
 def _fixed_offset_s(text: str) -> int:

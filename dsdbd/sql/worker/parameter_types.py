@@ -71,7 +71,7 @@ def infer_types(instance: Instance, query: str, declared: Mapping[str, str]) -> 
 
 def infer_tree_types(instance: Instance, tree: object, declared: Mapping[str, str]) -> dict[str, str] | None:
     """Like ``infer_types``, for a syntax tree. Return None if DuckDB rejects the probe."""
-    return _attempt(lambda probe: _Search(instance, probe, declared).run(), Probe(tree))
+    return _attempt(lambda tree: _Search(instance, Probe(tree), declared).run(), tree)
 
 
 def _attempt(function: Callable[[Any], dict[str, str]], argument: object) -> dict[str, str] | None:
@@ -79,7 +79,7 @@ def _attempt(function: Callable[[Any], dict[str, str]], argument: object) -> dic
         return function(argument)
     except FATAL_ERRORS:
         raise
-    except duckdb.Error:
+    except (duckdb.Error, RecursionError):
         return None
 
 

@@ -44,3 +44,10 @@ def test_forms_that_earlier_releases_accepted(text: str) -> None:
 def test_extreme_literals_are_rejected(type_name: str, text: str) -> None:
     with pytest.raises((ValueError, OverflowError)):
         parse_temporal(text, type_name, BERLIN)
+
+
+def test_session_zone_as_duckdb_accepts_it() -> None:
+    expected = datetime(2026, 2, 28, 23, tzinfo=UTC)
+    assert parse_temporal("March 1, 2026", "timestamptz", Context("europe/berlin")) == expected
+    with pytest.raises(ValueError, match="PST"):
+        parse_temporal("today", "timestamptz", Context("PST"))
