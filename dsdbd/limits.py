@@ -249,6 +249,8 @@ MAX_SQL_ROWS_HELD = 256 << 20
 """Rows of SQL statements that one node holds because their clients ask for something else before they take them."""
 MAX_SQL_SETTINGS_CHARS = 64 << 10
 """The settings of one PostgreSQL session. They accompany every statement, and custom settings can have any value."""
+MAX_SQL_OPEN_SCANS = 256
+"""Large scans that one SQL statement has started and not finished. The daemon holds a slice of rows for each."""
 MAX_SQL_ROW_BYTES = 64 << 20
 """One row of an SQL result, which the daemon has to hold in memory while it encodes the row."""
 MAX_SQL_SPOOL_BYTES = 1 << 30

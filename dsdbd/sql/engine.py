@@ -111,7 +111,7 @@ class SqlEngine:
 
         stack.enter_context(self._tracked(text, session, cancelled, stop))
         lease = await self._pool.acquire((session.user, session.dialect), cancelled)
-        reads = Reads(self._reader.rows, cancelled, session.shards)
+        reads = Reads(self._reader.rows, session.shards)
         lookup = TableLookup(self._node.metadata.state, session, reads, self._system)
         spool = Spool(temp_root(config))
         self._spools.add(spool)

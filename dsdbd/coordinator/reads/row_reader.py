@@ -114,13 +114,18 @@ class RowReader:
         return found
 
     def read(
-        self, plan: SelectPlan, extents: Sequence[Extent], cancelled: Cancellation, shards: Collection[int] = ()
+        self,
+        plan: SelectPlan,
+        extents: Sequence[Extent],
+        cancelled: Cancellation,
+        shards: Collection[int] = (),
+        slice_values: int = SLICE_VALUES,
     ) -> AsyncGenerator[list[Any], None]:
         """Lists of record batches, read from one owner of each shard. Raises as ``read_locally`` does.
 
         ``extents``: those of the measurement, from which the number of rows is estimated.
         """
-        return self._read(plan, extents, lambda part: self._places(part, shards), cancelled)
+        return self._read(plan, extents, lambda part: self._places(part, shards), cancelled, slice_values)
 
     def read_shards(
         self, plan: SelectPlan, extents: Sequence[Extent], places: Sequence[ShardPlace], cancelled: Cancellation
@@ -138,10 +143,11 @@ class RowReader:
         extents: Sequence[Extent],
         places_of: Callable[[SelectPlan], tuple[ShardPlace, ...]],
         cancelled: Cancellation,
+        slice_values: int = SLICE_VALUES,
     ) -> AsyncGenerator[list[Any], None]:
         self._counters["limitedScans" if plan.limit else "scans"] += 1
         source = plan.sources[0]
-        goal_rows = max(min(SLICE_ROWS, SLICE_VALUES // (len(plan.refs) + 1)), 1)
+        goal_rows = max(min(SLICE_ROWS, slice_values // (len(plan.refs) + 1)), 1)
         slices = query.RowSlices(RowEstimate(extents, plan.min_ns, plan.max_ns), goal_rows)
         if plan.limit:
             # A few rows of each series: in slices of time they would be a few of each slice.

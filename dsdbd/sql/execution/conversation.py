@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 import structlog
 
 from dsdbd.errors import DSDBError
+from dsdbd.limits import MAX_SQL_OPEN_SCANS
 from dsdbd.query import decode_plan, encode_partial
 from dsdbd.sql import protocol
 from dsdbd.sql.answer import SqlError
@@ -14,11 +15,14 @@ from dsdbd.sql.answer import SqlError
 if TYPE_CHECKING:
     from collections.abc import Generator
 
+    from dsdbd.query import SelectPlan
     from dsdbd.sql.execution.lookup import TableLookup
     from dsdbd.sql.execution.reads import Reads
     from dsdbd.sql.execution.worker_process import WorkerProcess
 
 log = structlog.get_logger("sql")
+_MAX_FAST_SCANS = 4
+_SMALL_CHUNK_BYTES = 256 << 10
 _INTERNAL_ERROR = "internal error; the daemon's log has the details"
 
 
@@ -59,6 +63,10 @@ class Conversation:
                 raise DSDBError(_INTERNAL_ERROR) from error
             self._worker.send(*response)
 
+    def cancel(self) -> None:
+        """Interrupt the read that a thread may be waiting for. Call it on the event loop."""
+        self._reads.cancel()
+
     def close(self) -> None:
         """Stop the scans that the statement has not read to the end."""
         while self._scans:
@@ -71,14 +79,29 @@ class Conversation:
             case protocol.ListCatalog(with_tables):
                 return self._lookup.catalog(with_tables=with_tables), b""
             case protocol.OpenScan(scan, plan):
-                self._scans[scan] = _chunks(self._reads.read(decode_plan(plan)))
-                return next(self._scans[scan])
+                return self._next_chunk(scan, self._open_scan(decode_plan(plan)))
             case protocol.ContinueScan(scan):
-                return next(self._scans[scan])
+                return self._next_chunk(scan, self._scans.pop(scan))
             case protocol.ReadAggregates(plan):
                 partial = self._reads.aggregate(decode_plan(plan))
                 return protocol.Aggregates(), b"" if partial is None else encode_partial(partial)
         raise ValueError(f"unexpected {type(request).__name__} message from an SQL worker")
+
+    def _open_scan(self, plan: SelectPlan) -> Generator[protocol.Frame, None, None]:
+        """Start a scan. Many can be open: DuckDB interleaves the branches of UNION ALL and abandons scans at LIMIT."""
+        if len(self._scans) < _MAX_FAST_SCANS:
+            return _chunks(self._reads.read(plan), protocol.CHUNK_BYTES)
+        if len(self._scans) < MAX_SQL_OPEN_SCANS:
+            return _chunks(self._reads.read_in_small_slices(plan), _SMALL_CHUNK_BYTES)
+        raise SqlError(
+            f"the statement exceeds the limit of {MAX_SQL_OPEN_SCANS} unfinished scans; split it", "Too Large"
+        )
+
+    def _next_chunk(self, scan: int, chunks: Generator[protocol.Frame, None, None]) -> protocol.Frame:
+        frame = next(chunks)
+        if frame[0] != protocol.Rows(is_last=True):
+            self._scans[scan] = chunks
+        return frame
 
     def _error(self, failed: protocol.Failed) -> DSDBError:
         if failed.is_from_request:
@@ -89,19 +112,26 @@ class Conversation:
         return SqlError(failed.message, failed.kind, failed.position)
 
 
-def _chunks(batches: Generator[Any, None, None]) -> Generator[protocol.Frame, None, None]:
-    """Group the batches of a scan into messages of about ``CHUNK_BYTES``."""
+def _chunks(batches: Generator[Any, None, None], max_bytes: int) -> Generator[protocol.Frame, None, None]:
+    """Group the batches of a scan into messages of about ``max_bytes``."""
     chunk: list[Any] = []
     size_bytes = 0
     try:
         for batch in batches:
             for part in protocol.split_batch(batch):
                 part_bytes = part.nbytes
-                if chunk and (size_bytes + part_bytes > protocol.CHUNK_BYTES or part.schema != chunk[0].schema):
-                    yield protocol.Rows(is_last=False), protocol.encode_rows(chunk[0].schema, chunk)
-                    chunk, size_bytes = [], 0
+                if chunk and (size_bytes + part_bytes > max_bytes or part.schema != chunk[0].schema):
+                    yield protocol.Rows(is_last=False), _drain(chunk)
+                    size_bytes = 0
                 chunk.append(part)
                 size_bytes += part_bytes
     finally:
         batches.close()
-    yield protocol.Rows(is_last=True), protocol.encode_rows(chunk[0].schema, chunk) if chunk else b""
+    yield protocol.Rows(is_last=True), _drain(chunk) if chunk else b""
+
+
+def _drain(chunk: list[Any]) -> Any:
+    """Encode the batches and empty the list, so that a suspended scan does not retain them."""
+    payload = protocol.encode_rows(chunk[0].schema, chunk)
+    chunk.clear()
+    return payload

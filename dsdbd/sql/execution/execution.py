@@ -122,6 +122,7 @@ class Execution:
             return
         self._has_worker = False
         self._timer.cancel()
+        self._conversation.cancel()
         if self._work is not None:
             self._work.add_done_callback(lambda _: self._conversation.close())
             self._lease.discard(self._work)

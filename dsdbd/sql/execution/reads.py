@@ -3,30 +3,51 @@
 from __future__ import annotations
 
 import asyncio
+import threading
+import weakref
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.errors import Forbidden
+from dsdbd.query import QueryCancelled
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Coroutine, Generator, Iterator, Sequence
+    from collections.abc import AsyncGenerator, Collection, Coroutine, Generator, Iterator, Sequence
 
-    from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.row_reader import RowReader
     from dsdbd.model.scan import Extent
     from dsdbd.query import MeasurementSchema, PartialResult, SelectPlan
 
 _Result = TypeVar("_Result")
+_SMALL_SLICE_VALUES = 16_384
 
 
 class Reads:
     """The reads of one statement. Create it on the event loop; its methods block, so call them from a thread."""
 
-    def __init__(self, rows: RowReader, cancelled: Cancellation, shards: Collection[int]) -> None:
+    def __init__(self, rows: RowReader, shards: Collection[int]) -> None:
         self._rows = rows
-        self._cancelled = cancelled
+        self._cancellations: weakref.WeakSet[Cancellation] = weakref.WeakSet()
+        self._lock = threading.Lock()
+        self._is_cancelled = False
         self._shards = shards
         self._loop = asyncio.get_running_loop()
         self._extents: dict[tuple[str, str, str], Sequence[Extent]] = {}
+
+    def cancel(self) -> None:
+        """Stop all current and future reads. Call it on the event loop."""
+        with self._lock:
+            self._is_cancelled = True
+            for cancellation in self._cancellations:
+                cancellation.cancel()
+
+    def _cancellation(self) -> Cancellation:
+        """Return a cancellation for one read. A read that fails or is abandoned triggers its own cancellation."""
+        with self._lock:
+            if self._is_cancelled:
+                raise QueryCancelled("query interrupted")
+            self._cancellations.add(cancellation := Cancellation())
+        return cancellation
 
     def wait(self, work: Coroutine[Any, Any, _Result]) -> _Result:
         """The result of work on the event loop."""
@@ -38,7 +59,7 @@ class Reads:
         """Fields and tags of the measurements with these names or RE2 patterns. Raises NotFound, ShardUnavailable."""
         found = self._rows.schemas_locally(database, policy, names, patterns)
         if found is None:
-            found = self.wait(self._rows.schemas(database, policy, names, patterns, self._cancelled))
+            found = self.wait(self._rows.schemas(database, policy, names, patterns, self._cancellation()))
         return found
 
     def allow(self, database: str, policy: str, name: str, extents: Sequence[Extent]) -> None:
@@ -47,15 +68,25 @@ class Reads:
 
     def read(self, plan: SelectPlan) -> Generator[Any, None, None]:
         """Yield the rows of a plan as record batches."""
-        extents = self._check_allowed(plan)
-        local = self._rows.read_locally(plan, self._cancelled, self._shards)
-        yield from self._read_remotely(plan, extents) if local is None else local
+        extents, cancelled = self._check_allowed(plan), self._cancellation()
+        local = self._rows.read_locally(plan, cancelled, self._shards)
+        yield from (
+            self._from_slices(self._rows.read(plan, extents, cancelled, self._shards)) if local is None else local
+        )
+
+    def read_in_small_slices(self, plan: SelectPlan) -> Generator[Any, None, None]:
+        """Yield the same rows as ``read``. This is slower, but holds little memory while it is suspended."""
+        slices = self._rows.read(
+            plan, self._check_allowed(plan), self._cancellation(), self._shards, _SMALL_SLICE_VALUES
+        )
+        yield from self._from_slices(slices)
 
     def aggregate(self, plan: SelectPlan) -> PartialResult | None:
         """Return the partial result of a plan with aggregates, or None if the owners cannot compute it."""
         self._check_allowed(plan)
-        found = self._rows.aggregate_locally(plan, self._cancelled, self._shards)
-        return self.wait(self._rows.aggregate(plan, self._cancelled, self._shards)) if found is None else found
+        cancelled = self._cancellation()
+        found = self._rows.aggregate_locally(plan, cancelled, self._shards)
+        return self.wait(self._rows.aggregate(plan, cancelled, self._shards)) if found is None else found
 
     def _check_allowed(self, plan: SelectPlan) -> Sequence[Extent]:
         """Return the extents of the plan's only measurement. A plan from a worker is not trusted."""
@@ -64,9 +95,8 @@ class Reads:
             raise Forbidden("the statement reads a measurement that it does not reference")
         return self._extents[names[0]]
 
-    def _read_remotely(self, plan: SelectPlan, extents: Sequence[Extent]) -> Iterator[Any]:
-        """The next slice is read while DuckDB works on the last one."""
-        slices = self._rows.read(plan, extents, self._cancelled, self._shards)
+    def _from_slices(self, slices: AsyncGenerator[list[Any], None]) -> Iterator[Any]:
+        """Yield the batches of each slice while the next slice is being read."""
 
         async def next_slice() -> list[Any] | None:
             return await anext(slices, None)

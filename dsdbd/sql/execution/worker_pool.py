@@ -114,10 +114,12 @@ class WorkerPool:
     def close(self) -> None:
         """Kill all workers."""
         self._is_closed = True
-        while self._idle:
-            self._retire_idle(self._idle[0].worker)
         for worker in self._configs:
             worker.kill()
+        while self._idle:
+            worker = self._idle[0].worker
+            self._remove_idle(worker)
+            worker.clean_up()
 
     def _start(self) -> WorkerProcess:
         config = self._config()

@@ -132,7 +132,9 @@ def _environment(temp_dir: str) -> dict[str, str]:
         # The worker has to import the same code as the daemon.
         "PYTHONPATH": os.pathsep.join(str(Path(entry).absolute()) for entry in sys.path),
         "TMPDIR": temp_dir,
-        # Arrow's default allocator reserves a gigabyte and retains freed memory, which would count against the limit.
+        # By default the allocators retain freed memory, which would count against the limit.
         "ARROW_DEFAULT_MEMORY_POOL": "system",
+        "DUCKDB_JE_MALLOC_CONF": "narenas:1,dirty_decay_ms:100,muzzy_decay_ms:0",
+        "MALLOC_ARENA_MAX": "1",
         "OPENBLAS_NUM_THREADS": "1",
     }

@@ -23,9 +23,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("sql")
 _MEMORY_SHARE = 4
-_THREAD_MEMORY_BYTES = 32 << 20
-_MAX_THREADS = 16
-"""Each of DuckDB's threads holds a chunk of scanned rows, and all chunks have to fit into the worker's buffers."""
+_MIN_BYTES_PER_THREAD = 64 << 20
 _FILE_VARIABLES = (FILE_VARIABLE, "CREDENTIALS_DIRECTORY", "AWS_SHARED_CREDENTIALS_FILE")
 
 
@@ -101,6 +99,6 @@ def _limits(config: Config) -> InstanceLimits:
     share_bytes = total_memory_bytes // sql.max_concurrent_queries
     return InstanceLimits(
         memory_bytes=share_bytes,
-        threads=max(min((os.cpu_count() or 1) // 2, share_bytes // _THREAD_MEMORY_BYTES, _MAX_THREADS), 1),
+        threads=max(min((os.cpu_count() or 1) // 2, share_bytes // _MIN_BYTES_PER_THREAD), 1),
         temp_bytes=total_temp_bytes // sql.max_concurrent_queries,
     )

@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 warnings.filterwarnings("ignore", "Arrow output on a DB-API result makes an extra copy")
 Parameters: TypeAlias = Sequence[object] | Mapping[str, object]
 SCHEMA_PREFIX = "dsdb_table_"
+_UNCOUNTED_BYTES_PER_THREAD = 16 << 20
+"""Each thread holds scanned rows and result rows that DuckDB does not count."""
 _MAX_CACHED_STATEMENTS = 256
 _MAX_CACHED_CHARS = 4_096
 _MAX_CACHED_VIEWS = 256
@@ -43,7 +45,7 @@ class Instance:
         """Whether a statement has changed state that the next statement could observe."""
         settings: dict[str, str | bool | int | float | list[str]] = {
             "threads": str(limits.threads),
-            "memory_limit": f"{limits.memory_bytes}B",
+            "memory_limit": f"{limits.memory_bytes - (limits.threads - 1) * _UNCOUNTED_BYTES_PER_THREAD}B",
             "temp_directory": temp_dir if limits.temp_bytes else "",
             "autoinstall_known_extensions": "false",
             "autoload_known_extensions": "false",

@@ -25,7 +25,9 @@ if TYPE_CHECKING:
     from dsdbd.sql.worker.daemon_link import DaemonLink
     from dsdbd.sql.worker.instance import Instance, Parameters
 
-BATCH_ROWS = 65_536
+BATCH_ROWS = 2_048
+"""Few, because DuckDB does not limit the size of a batch, and rows can be wide."""
+_CHUNK_ROWS = 65_536
 _DUCKDB_ERRORS = (duckdb.Error, OSError, ValueError, pa.ArrowException)
 """Arrow's reader converts the errors that occur while DuckDB computes rows."""
 
@@ -55,21 +57,20 @@ class StatementRun:
             batch, names = self._start(bound, values)
         schema = self._with_names(self._reader.schema, names)
         warning = bound.warning()
-        payload = None if batch is not None else protocol.encode_rows(schema)
+        chunk: list[Any] = []
+        rows = size_bytes = 0
         while batch is not None:
-            for part in protocol.split_batch(batch):
-                if payload is not None:
-                    self._daemon.send_rows(payload, warning)
-                payload = _encoded(schema, part)
-            # A short batch is usually the last one. Then the statement ends without another message.
-            if batch.num_rows == BATCH_ROWS:
-                self._daemon.send_rows(payload, warning)
-                payload = None
+            batch_bytes = batch.get_total_buffer_size()
+            for part in [batch] if batch_bytes <= protocol.CHUNK_BYTES else protocol.split_batch(batch):
+                part_bytes = batch_bytes if part is batch else part.nbytes
+                if chunk and (size_bytes + part_bytes > protocol.CHUNK_BYTES or rows >= _CHUNK_ROWS):
+                    self._daemon.send_rows(_encoded(schema, chunk), warning)
+                    chunk, rows, size_bytes = [], 0, 0
+                chunk.append(part)
+                rows, size_bytes = rows + part.num_rows, size_bytes + part_bytes
             with self._translating_errors():
                 batch = self._next_batch()
-        return protocol.Rows(is_last=True, warning=warning), protocol.encode_rows(
-            schema
-        ) if payload is None else payload
+        return protocol.Rows(is_last=True, warning=warning), _encoded(schema, chunk)
 
     def close(self) -> None:
         """Free what the statement holds."""
@@ -146,7 +147,11 @@ class StatementRun:
         return SqlError(message, found.kind, written_place(bound.written, bound.all_edits, position) if is_known else 0)
 
 
-def _encoded(schema: Any, batch: Any) -> Any:
+def _encoded(schema: Any, batches: list[Any]) -> Any:
+    """Return the payload with the batches as a single batch."""
+    if not batches:
+        return protocol.encode_rows(schema)
+    batch = batches[0] if len(batches) == 1 else pa.concat_batches(batches)
     if batch.num_rows == 1 and batch.nbytes > MAX_SQL_ROW_BYTES:
         raise SqlError(
             f"a result row is larger than the limit of {MAX_SQL_ROW_BYTES >> 20} MB; return the values "

@@ -15,19 +15,17 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.slow
 
 FUNCTIONS = """
-from dsdbd.storage.reading.shard_scan import ChosenSeries
-
 def failing(number: float) -> float:
     raise ValueError("no such sensor")
-
-def break_scans(number: int) -> int:
-    def broken(*_, **__):
-        raise RuntimeError("injected fault")
-
-    ChosenSeries.scan = broken
-    return number
 """
-"""The functions file runs inside the daemon, which lets a test inject a bug into the storage engine."""
+BROKEN_SCANS = """
+from dsdbd.storage.reading.shard_scan import ChosenSeries
+
+def broken(*_, **__):
+    raise RuntimeError("injected fault")
+
+ChosenSeries.scan = broken
+"""
 INTERNAL = "internal error; the daemon's log has the details"
 
 
@@ -37,12 +35,15 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Daemon]]:
     cluster = Cluster(tmp_path_factory.mktemp("nodes"))
     file = cluster.root / "functions.py"
     file.write_text(FUNCTIONS)
+    site = tmp_path_factory.mktemp("site")
+    (site / "sitecustomize.py").write_text(BROKEN_SCANS)
     try:
-        owner = cluster.add(settings={"sql": [f'functions-file = "{file}"']}, pgsql_port=free_port()).start()
+        port = free_port()
+        settings = {"sql": [f'functions-file = "{file}"', f'pgsql-bind-address = "127.0.0.1:{port}"']}
+        owner = cluster.add(settings=settings, pgsql_port=port, environ={"PYTHONPATH": str(site)}).start()
         cluster.add(join=[owner.meta_address], settings=META_ONLY, pgsql_port=free_port()).start()
         owner.rows("CREATE DATABASE d")
         assert owner.write("m,host=a v=1 1\nm,host=b v=2 2", db="d").status == 204
-        assert owner.get("/sql", q="SELECT break_scans(1)").status == 200
         yield cluster.daemons
     finally:
         cluster.close()

@@ -164,6 +164,15 @@ def test_a_late_error_breaks_the_answer_off(nodes: dict[str, Daemon]) -> None:
     assert (early.status, early.json) == (400, {"error": "boom", "code": "sql_error"})
 
 
+def test_scans_that_end_early_do_not_cancel_the_statement(nodes: dict[str, Daemon]) -> None:
+    parts = " UNION ALL ".join(["(SELECT s FROM big LIMIT 1)"] * 6)
+    for node in nodes.values():
+        assert ask(node, f"SELECT count(s) FROM ({parts} UNION ALL SELECT s FROM big)", db="d").json["rows"] == [
+            [ROWS + 6]
+        ]
+        assert len(ask(node, "SELECT s FROM big LIMIT 70000", db="d").json["rows"]) == 70_000
+
+
 def running(node: Daemon, text: str) -> list[list[Any]]:
     rows = ask(node, "SELECT qid, tcp_addr, query FROM system.queries").json["rows"]
     return [row for row in rows if row[2] == text]

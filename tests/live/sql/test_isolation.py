@@ -185,3 +185,8 @@ def test_idle_workers_are_released(tmp_path):
 def test_the_daemon_does_not_load_duckdb():
     code = "import sys, dsdbd.node, dsdbd.sql.output; print('duckdb' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], capture_output=True, text=True).stdout == "False\n"
+
+
+def test_wide_rows_are_streamed_within_the_memory_limit(node):
+    text = "SELECT repeat('x', 5000 + range % 2) FROM range(50000)"
+    assert len(ask(node, text, format="arrow", **GUEST).body) > 250_000_000
