@@ -13,12 +13,18 @@ from dsdbd.sql.statements.tokens import Kind
 
 ORDERED = {"first": "argmin", "last": "argmax"}
 """Rarely used aliases of ``arg_min`` and ``arg_max``, so that ``restore_name`` can recognize them."""
-_ADDED_ORDER = re.compile(r', coalesce\((?:"(?:[^"]|"")*+"|[^".,]++)\."?time(?:_ns)?(?:_\d+)?"?\)', re.IGNORECASE)
+_WINDOWS = ("WINDOW_FIRST_VALUE", "WINDOW_LAST_VALUE")
+_ADDED_ORDER = re.compile(r', coalesce\((?:"(?:[^"]|"")*+"\.|[^".,]++\.)?"?time(?:_ns)?(?:_\d+)?"?\)', re.IGNORECASE)
 
 
 def has_unordered_call(statement: Statement) -> bool:
     """Return whether the statement calls ``first`` or ``last`` without an order."""
-    return not statement.functions.isdisjoint(ORDERED) and any(map(_is_unordered, nodes(statement.tree)))
+    return may_need_order(statement) and any(map(_is_unordered, nodes(statement.tree)))
+
+
+def may_need_order(statement: Statement) -> bool:
+    """Return whether ``order_by_time`` may have edits. The parser renames the functions if they have a window."""
+    return not statement.functions.isdisjoint((*ORDERED, "first_value", "last_value"))
 
 
 def order_by_time(statement: Statement, source: Source, time_columns: Mapping[int, str]) -> list[Edit]:
@@ -32,6 +38,8 @@ def order_by_time(statement: Statement, source: Source, time_columns: Mapping[in
         if select.get("type") != "SELECT_NODE":
             continue
         for call in _own_expressions(select):
+            if call.get("type") in _WINDOWS and len(call["arguments"]) == 2:
+                edits += _edits(call, source, "")
             if call.get("class") != "FUNCTION" or call["function_name"].lower() not in ORDERED:
                 continue
             if _is_unordered(call) and time_columns:
@@ -68,7 +76,7 @@ def _own_expressions(select: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
 
 def _time_of(table: Mapping[str, Any], call: Mapping[str, Any], source: Source, columns: Mapping[int, str]) -> str:
     if table["type"] == "PIVOT":
-        table = table["source"]
+        return "time"  # it does not accept qualified columns
     if table["type"] == "BASE_TABLE" and not table["column_name_alias"]:
         return f"{quoted(table['alias'] or table['table_name'])}.{quoted(columns.get(table['query_location'], 'time'))}"
     if table["type"] == "SUBQUERY":
@@ -79,7 +87,7 @@ def _time_of(table: Mapping[str, Any], call: Mapping[str, Any], source: Source, 
 def _edits(call: Mapping[str, Any], source: Source, order: str) -> list[Edit]:
     found = source.tokens(call["query_location"])
     name, depth = next(found, None), 0
-    if name is None or name.value.lower() != call["function_name"].lower():
+    if name is None or name.value.lower() not in ORDERED:
         raise _needs_order(call, source)
     for token in found:
         if token.kind is Kind.SYMBOL and token.value in "()":
@@ -91,7 +99,7 @@ def _edits(call: Mapping[str, Any], source: Source, order: str) -> list[Edit]:
 
 
 def _needs_order(call: Mapping[str, Any], source: Source) -> SqlError:
-    name = call["function_name"].lower()
+    name = call["function_name"].lower().removesuffix("_value")
     return SqlError(
         f"{name}() needs an order here: write {name}(value, time), or any_value(value) if any row will do",
         "Binder",

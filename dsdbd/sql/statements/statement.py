@@ -13,6 +13,8 @@ class TableName(msgspec.Struct, frozen=True):
 
     path: tuple[str, ...]
     start: int
+    may_be_setting: bool = False
+    """Whether it is the argument of SHOW, which can be a table or a setting."""
 
 
 class Edit(msgspec.Struct, frozen=True):
@@ -68,6 +70,8 @@ def _tables(tree: object) -> Iterator[TableName]:
             path = tuple(node["qualified_name"]["path"])
             if tuple(map(folded, path)) not in scope:
                 yield TableName(path, node["query_location"])
+        elif node.get("show_type") == "SHOW" and not node.get("query"):
+            yield TableName((node["table_name"],), node["query_location"], may_be_setting=True)
         for cte in node.get("cte_map", {}).get("map", ()):
             left.append((cte["value"], scope))
             scope |= {(folded(cte["key"]),)}

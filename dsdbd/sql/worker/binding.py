@@ -17,7 +17,7 @@ from dsdbd.sql.answer import SqlError
 from dsdbd.sql.pushdown.limit_pushdown import find_limit
 from dsdbd.sql.statements.exact_names import rename_identifiers
 from dsdbd.sql.statements.explain import split_explain
-from dsdbd.sql.statements.first_last import ORDERED, has_unordered_call, order_by_time, restore_name
+from dsdbd.sql.statements.first_last import has_unordered_call, may_need_order, order_by_time, restore_name
 from dsdbd.sql.statements.source import Source
 from dsdbd.sql.statements.statement import Edit, Statement, TableName, edited, folded, nodes, quoted
 from dsdbd.sql.tables.dataset import Measurement
@@ -127,7 +127,7 @@ class Binder:
                 bound = self._bind_tables(explain, edited(bound.written, edits), relations, used, is_translated=True)
                 bound.renamed = restored
         bound.renamed = {**bound.renamed, **literals}
-        if not bound.statement.functions.isdisjoint(ORDERED):
+        if may_need_order(bound.statement):
             time_columns = {table.name.start: _precise_time(table.columns) for table in bound.tables}
             bound.order_edits = order_by_time(bound.statement, Source(bound.written), time_columns)
         if len(bound.statement.tables) == len(bound.tables) == 1:
@@ -163,6 +163,8 @@ class Binder:
         edits: list[Edit] = []
         views: dict[tuple[str, ...], str] = {}
         for name, found in zip(names, self.find([name.path for name in names]), strict=True):
+            if found is None and name.may_be_setting:
+                continue
             if found is None:
                 raise self._missing(name, 0 if is_translated else source.position(name.start))
             if found.policy:

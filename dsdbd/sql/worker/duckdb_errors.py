@@ -35,6 +35,11 @@ def to_sql_error(message: str, text: str) -> SqlError:
     kind, separator, rest = sentence.partition(" Error: ")
     if rest.startswith(_FORMAT_ERROR):
         rest = rest.removeprefix(_FORMAT_ERROR).partition("\n\nAt:")[0]
+    if kind == "Catalog" and rest.startswith("Table with name "):
+        # DuckDB goes on to suggest one of its internal views.
+        rest = rest.partition("\n")[0]
+    if sentence.startswith("Recursion level in ArrowSchema"):
+        return SqlError("a result column is nested deeper than the limit of 64 levels; use fewer levels", "Too Deep")
     if kind == "Out of Memory":
         # DuckDB goes on with advice that cannot be followed here.
         rest = _LIMITS.format(rest.partition("\n")[0].rstrip("."))

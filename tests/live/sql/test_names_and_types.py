@@ -77,6 +77,14 @@ def test_any_name_refers_to_what_is_stored_under_it(node):
         ("SELECT temp FROM (SELECT * FROM (SELECT sum(air.temp) temp FROM air)) ORDER BY temp", "temp", [[42]]),
         ("SELECT temp, n FROM air JOIN floor USING (temp)", "temp n", [[20, 1]]),
         ("SELECT room, Room FROM air WHERE room = 'b'", "room Room", [["b", "A"]]),
+        ("SELECT f.temp, g.n FROM f: week.floor, g: floor", "temp n", [[7, 1]]),
+        ("SELECT count(*) n FROM (SHOW floor)", "n", [[3]]),
+        ("SELECT DISTINCT first(level, time) OVER () f FROM tank", "f", [[1]]),
+        (
+            "SELECT a, b FROM (PIVOT (SELECT time, s, level FROM tank) ON s IN ('a', 'b') USING first(level))",
+            "a b",
+            [[2, 1]],
+        ),
         ("SELECT TEMP FROM FLOOR", "temp", [[20]]),
         ('SELECT "public"."floor"."temp", d.autogen.floor.n FROM floor', "temp n", [[20, 1]]),
         ("SELECT public.floor.temp - week.floor.temp AS d FROM floor, week.floor", "d", [[13]]),
@@ -85,8 +93,10 @@ def test_any_name_refers_to_what_is_stored_under_it(node):
         ("WITH a AS (FROM floor), floor AS (SELECT 0 AS n) SELECT a.n FROM a, floor", "n", [[1]]),
         ("SELECT (WITH floor AS (SELECT 5 n) SELECT n FROM floor) + n AS s FROM floor", "s", [[6]]),
         (
-            "WITH RECURSIVE floor AS (SELECT n FROM floor UNION ALL SELECT n + 1 FROM floor WHERE n < 3) "
-            "SELECT sum(n)::INT s FROM floor",
+            (
+                "WITH RECURSIVE floor AS (SELECT n FROM floor UNION ALL SELECT n + 1 FROM floor WHERE n < 3) "
+                "SELECT sum(n)::INT s FROM floor"
+            ),
             "s",
             [[6]],
         ),
