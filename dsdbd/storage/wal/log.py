@@ -194,7 +194,7 @@ def remove_before(directory: Path, sequence: int) -> int:
     for number, path in log_files(directory):
         if number >= sequence:
             break
-        path.unlink()
+        path.unlink(missing_ok=True)  # another thread may trim the log concurrently
         removed += 1
     if removed:
         durable_files.fsync_dir(directory)
