@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from dsdbd import query
-from dsdbd.coordinator.reads.queried_shards import shards_between
+from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, shards_between
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ShardsRequest
 from dsdbd.limits import MAX_SQL_PUSHDOWN_GROUPS, SLICE_ROWS, SLICE_VALUES
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
@@ -63,7 +63,7 @@ class RowReader:
         return await self._scatter.gather_schemas(self._schema_read(database, policy, names, patterns), cancelled)
 
     def _schema_read(self, database: str, policy: str, names: Sequence[str], patterns: Sequence[str]) -> ShardsRequest:
-        request = ReadRequest("schema", database, policy, [], names=list(names), patterns=list(patterns))
+        request = ReadRequest("schema", database, policy, [], WITH_MIXED_FIELDS, list(names), list(patterns))
         places = shards_between(self._node.metadata.state, database, policy, MIN_TIME_NS, MAX_TIME_NS)
         return ShardsRequest(request, places)
 
