@@ -32,6 +32,22 @@ class Source:
         text = self._data[token.start : token.end].decode()
         return text[1:-1].replace(text[0] * 2, text[0]) if token.kind in (Kind.NAME, Kind.STRING) else text
 
+    def dotted_names(self) -> Iterator[TableName]:
+        """Yield every maximal sequence of identifiers that are joined by dots."""
+        path: list[str] = []
+        start, follows_dot = 0, False
+        for token in self.tokens():
+            is_name, is_dot = token.kind in (Kind.WORD, Kind.NAME), token.kind is Kind.SYMBOL and token.value == "."
+            if path and not is_dot and not (is_name and follows_dot):
+                yield TableName(tuple(path), start)
+                path = []
+            if is_name:
+                start = start if path else token.start
+                path.append(self.name(token))
+            follows_dot = is_dot
+        if path:
+            yield TableName(tuple(path), start)
+
     def position(self, offset: int) -> int:
         """Return the character number of a byte offset, from 1, or 0 if the offset is unknown."""
         return len(self._data[:offset].decode()) + 1 if offset < len(self._data) else 0

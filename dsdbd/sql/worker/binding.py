@@ -30,7 +30,7 @@ from dsdbd.sql.worker.parameter_values import numeric_cast_edits
 from dsdbd.sql.worker.temporal_literals import literal_edits
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from dsdbd.sql.worker.daemon_link import DaemonLink
     from dsdbd.sql.worker.instance import Instance, Parameters
@@ -218,7 +218,7 @@ def _qualified_column_edits(statement: Statement, source: Source, views: Mapping
     similar = {tuple(map(folded, path)): view for path, view in views.items()}
     homonyms = Counter(folded(view.partition(".")[2]) for view in set(views.values()))
     edits = []
-    for column in statement.qualified_columns:
+    for column in _qualified_columns(statement, source):
         for length in range(min(len(column.path) - 1, 3), 1, -1):
             path = column.path[:length]
             if view := views.get(path) or similar.get(tuple(map(folded, path))):
@@ -226,3 +226,9 @@ def _qualified_column_edits(statement: Statement, source: Source, views: Mapping
                 edits += source.replace(TableName(path, column.start), table if homonyms[folded(table)] == 1 else view)
                 break
     return edits
+
+
+def _qualified_columns(statement: Statement, source: Source) -> Iterator[TableName]:
+    """Yield every occurrence of a qualified column. The tree has only the first of equal GROUP BY expressions."""
+    known = {tuple(map(folded, column.path)) for column in statement.qualified_columns}
+    return (name for name in source.dotted_names() if tuple(map(folded, name.path)) in known) if known else iter(())

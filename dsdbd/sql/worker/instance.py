@@ -75,6 +75,13 @@ class Instance:
         """Return a parsed statement, which the caller must not modify. Raises SqlError unless it only reads."""
         return self._parse_cached(text) if len(text) <= _MAX_CACHED_CHARS else parse(self._parser, text)
 
+    def generated_name(self, expression: Mapping[str, Any]) -> str:
+        """Return the name that DuckDB gives to the result column of a parsed expression without an alias."""
+        (statement,) = self.parse("SELECT 1").tree["statements"]
+        tree = {"statements": [{**statement, "node": {**statement["node"], "select_list": [expression]}}]}
+        found = self._parser.execute("SELECT json_deserialize_sql(?)", [msgspec.json.encode(tree).decode()]).fetchall()
+        return str(found[0][0]).removeprefix("SELECT ")
+
     def set_time_zone(self, name: str) -> None:
         """Set the time zone of the following statements. Raises SqlError."""
         if name != self.time_zone:

@@ -11,7 +11,7 @@ import pyarrow as pa
 from dsdbd.limits import MAX_SQL_ROW_BYTES
 from dsdbd.sql import protocol
 from dsdbd.sql.answer import Description, SqlError
-from dsdbd.sql.statements.statement import written_place
+from dsdbd.sql.statements.statement import Statement, nodes, written_place
 from dsdbd.sql.worker.binding import Binder
 from dsdbd.sql.worker.description import describe
 from dsdbd.sql.worker.duckdb_errors import to_sql_error
@@ -117,6 +117,9 @@ class StatementRun:
 
     def _with_names(self, schema: Any, names: list[str]) -> Any:
         assert self._bound is not None, "the statement has been bound"
+        names = names.copy()
+        for index, item in () if self._bound.explain else _items_with_qualified_columns(self._bound.statement):
+            names[index] = self._instance.generated_name(item)  # binding has shortened the qualifiers
         shown = map(self._bound.shown_column, names)
         return pa.schema([field.with_name(name) for field, name in zip(schema, shown, strict=True)])
 
@@ -145,6 +148,18 @@ class StatementRun:
             )
         is_known = position > 0 and not bound.is_translated
         return SqlError(message, found.kind, written_place(bound.written, bound.all_edits, position) if is_known else 0)
+
+
+def _items_with_qualified_columns(statement: Statement) -> Iterator[tuple[int, Any]]:
+    """Yield the positions and expressions of result columns with generated names such as ``sum(public.cpu.v)``."""
+    items = statement.tree["statements"][0]["node"].get("select_list", ()) if statement.qualified_columns else ()
+    for index, item in enumerate(items):
+        parts = list(nodes(item))
+        if any(part.get("class") == "STAR" or part.get("function_name") in ("unnest", "unlist") for part in parts):
+            return  # it can expand to several columns
+        is_generated = not item["alias"] and item["class"] != "COLUMN_REF"
+        if is_generated and any(len(part.get("column_names", ())) > 2 for part in parts):
+            yield index, item
 
 
 def _encoded(schema: Any, batches: list[Any]) -> Any:
