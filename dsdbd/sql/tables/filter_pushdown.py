@@ -7,9 +7,9 @@ Whatever is not understood here is left to pyarrow, row by row.
 
 from __future__ import annotations
 
-import functools
+import math
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -21,6 +21,9 @@ from dsdbd.query.logical_plan import Expr, FieldLeaf, Lit, Op
 
 _COMPARISONS = {"equal": "=", "not_equal": "!=", "less": "<", "less_equal": "<=", "greater": ">", "greater_equal": ">="}
 MICROSECOND_NS = 1_000
+_CONNECTIVES = {"and_kleene": "AND", "or_kleene": "OR"}
+_MAX_DEPTH = 16
+"""A condition with more levels of nesting is left to pyarrow, because plans are processed recursively."""
 _TOKEN = re.compile(r"^(call|field_ref|literal|options|end): '([^']*)'$")
 
 
@@ -54,6 +57,7 @@ class _Call(msgspec.Struct, frozen=True):
 
     name: str
     args: list[Any]
+    depth: int = 1
 
 
 class _Field(msgspec.Struct, frozen=True):
@@ -75,7 +79,17 @@ def scan_filter(expression: Any, columns: Mapping[str, TableColumn]) -> ScanFilt
         tree = _decode(expression)
     except (ValueError, IndexError, KeyError, pa.ArrowException):
         return _NOT_UNDERSTOOD
-    return functools.reduce(_both, (_condition(part, columns) for part in _parts(tree, "and_kleene")), ScanFilter())
+    parts = tree.args if isinstance(tree, _Call) and tree.name == "and_kleene" else [tree]
+    found = [_condition(part, columns) for part in parts]
+    rows = [one.rows for one in found if one.rows is not None]
+    return ScanFilter(
+        min_ns=max(one.min_ns for one in found),
+        max_ns=min(one.max_ns for one in found),
+        predicate=flattened(AllOf(tuple(one.predicate for one in found))),
+        rows=_joined("AND", rows) if rows else None,
+        fields=frozenset().union(*(one.fields for one in found)),
+        is_exact=all(one.is_exact for one in found),
+    )
 
 
 def _decode(expression: Any) -> Any:
@@ -96,34 +110,35 @@ def _decode(expression: Any) -> Any:
                 calls[-1].args.append(_Field(name))
             case "end", _:
                 call = calls.pop()
-                calls[-1].args.append(call)
+                calls[-1].args.append(_completed(call))
             case _, place:  # a literal, or the options of a call
                 calls[-1].args.append(_Literal(literals.column(int(place))[0]))
     (tree,) = calls[0].args
     return tree
 
 
-def _parts(tree: Any, name: str) -> list[Any]:
-    if isinstance(tree, _Call) and tree.name == name:
-        return [part for arg in tree.args for part in _parts(arg, name)]
-    return [tree]
+def _completed(call: _Call) -> _Call:
+    """Return a call with its depth. DuckDB nests a chain of AND or OR, which becomes one call here."""
+    args, depth = [], 1
+    for arg in call.args:
+        is_chain = isinstance(arg, _Call) and arg.name == call.name and arg.name in _CONNECTIVES
+        args += arg.args if is_chain else [arg]
+        if isinstance(arg, _Call):
+            depth = max(depth, arg.depth if is_chain else arg.depth + 1)
+    return _Call(call.name, args, depth)
 
 
-def _both(one: ScanFilter, other: ScanFilter) -> ScanFilter:
-    rows = one.rows or other.rows
-    if one.rows is not None and other.rows is not None:
-        rows = Op("AND", one.rows, other.rows)
-    return ScanFilter(
-        min_ns=max(one.min_ns, other.min_ns),
-        max_ns=min(one.max_ns, other.max_ns),
-        predicate=flattened(AllOf((one.predicate, other.predicate))),
-        rows=rows,
-        fields=one.fields | other.fields,
-        is_exact=one.is_exact and other.is_exact,
-    )
+def _joined(operator: str, operands: Sequence[Expr]) -> Expr:
+    """Return a balanced tree of one or more operands."""
+    middle = len(operands) // 2
+    if not middle:
+        return operands[0]
+    return Op(operator, _joined(operator, operands[:middle]), _joined(operator, operands[middle:]))
 
 
 def _condition(tree: Any, columns: Mapping[str, TableColumn]) -> ScanFilter:
+    if not isinstance(tree, _Call) or tree.depth > _MAX_DEPTH:
+        return _NOT_UNDERSTOOD
     predicate = _on_tags(tree, columns)
     if predicate is not None:
         return ScanFilter(predicate=predicate)
@@ -179,9 +194,15 @@ def _on_tags(tree: Any, columns: Mapping[str, TableColumn]) -> TagPredicate | No
             return TagEquals(columns[field].key, "")
         case _Call("is_valid", [_Field(field), *_]) if columns[field].role == "tag":
             return TagEquals(columns[field].key, "", negated=True)
-        case _Call("if_else", [_Call("is_valid", [_Field(valid), *_]), _Call("is_in") as inner, _Literal()]):
+        case _Call("if_else", [_Call("is_valid", [_Field(valid), *_]), _Call("is_in") as inner, _Literal(other)]):
             # NULL IN (…) is NULL, which selects nothing.
-            return _on_tags(inner, columns) if inner.args[0] == _Field(valid) else None
+            return _on_tags(inner, columns) if inner.args[0] == _Field(valid) and not other.is_valid else None
+        case _Call("invert", [_Call("if_else", [_Call("is_valid", [_Field(field), *_]), *_]) as inner]):
+            listed = _on_tags(inner, columns)
+            if not isinstance(listed, AnyOf):
+                return None
+            values = ["", *(part.value for part in listed.parts if isinstance(part, TagEquals))]
+            return AllOf(tuple(TagEquals(columns[field].key, value, negated=True) for value in values))
         case _Call("is_in", [_Field(field), _Literal(options)]) if columns[field].role == "tag":
             values = options["value_set"].as_py()
             if not all(isinstance(value, str) for value in values):
@@ -199,19 +220,18 @@ def _on_tags(tree: Any, columns: Mapping[str, TableColumn]) -> TagPredicate | No
 def _on_fields(tree: Any, columns: Mapping[str, TableColumn]) -> tuple[Expr, frozenset[str]] | None:
     """A condition on numbers in fields; None for any other."""
     match tree:
-        case _Call("and_kleene" | "or_kleene" as name, [first, *others]):
-            found = _on_fields(first, columns)
-            for other in others:
-                more = _on_fields(other, columns)
-                if found is None or more is None:
-                    return None
-                found = Op(name.partition("_")[0].upper(), found[0], more[0]), found[1] | more[1]
-            return found
+        case _Call(name, args) if name in _CONNECTIVES:
+            parts = [part for arg in args if (part := _on_fields(arg, columns)) is not None]
+            if len(parts) < len(args):
+                return None
+            return _joined(_CONNECTIVES[name], [rows for rows, _ in parts]), frozenset().union(
+                *(one for _, one in parts)
+            )
     compared = _compared(tree, columns)
     if compared is None or compared[0].role != "field":
         return None
     column, operator, scalar = compared
     value = scalar.as_py()
-    if type(value) not in (int, float) or scalar.type != column.type:
-        return None
+    if type(value) not in (int, float) or scalar.type != column.type or math.isnan(value):
+        return None  # NumPy and DuckDB compare NaN differently
     return Op(operator, FieldLeaf(column.key), Lit(value)), frozenset((column.key,))

@@ -10,6 +10,7 @@ import pyarrow.dataset
 import pytest
 
 from dsdbd.model.predicate import EVERY_SERIES, AllOf, AnyOf, TagEquals
+from dsdbd.query.functions.expressions import evaluate
 from dsdbd.query.logical_plan import FieldLeaf, Lit, Op
 from dsdbd.sql.tables.filter_pushdown import ScanFilter, TableColumn, scan_filter
 
@@ -80,8 +81,23 @@ def pushed() -> Any:
                 fields=frozenset("v"),
             ),
         ),
+        (
+            "host NOT IN ('a', 'c')",
+            ScanFilter(predicate=AllOf(tuple(TagEquals("host", one, negated=True) for one in ("", "a", "c")))),
+        ),
         ("host > 'b'", ScanFilter(predicate=EVERY_SERIES, is_exact=False)),
     ],
 )
 def test_conditions_become_what_a_scan_leaves_out(pushed: Any, condition: str, expected: ScanFilter) -> None:
     assert pushed(condition) == expected
+
+
+def test_long_and_deep_conditions_do_not_exceed_the_recursion_limit(pushed: Any) -> None:
+    found = pushed(" OR ".join(f"host = 'h{number}'" for number in range(600)))
+    assert found.is_exact and len(found.predicate.parts) == 600
+    found = pushed(" OR ".join(f"v = {number}" for number in range(600)))
+    assert found.is_exact and not evaluate(found.rows, lambda _: None).values
+    deep = "host = 'a'"
+    for number in range(12):
+        deep = f"(({deep} OR host = 'a{number}') AND host <> 'b{number}')"
+    assert not pushed(f"{deep} OR host = 'c'").is_exact
