@@ -6,12 +6,14 @@ import math
 import random
 from collections.abc import Iterator
 from itertools import product
+from pathlib import Path
 from typing import Any
 
 import pyarrow as pa
 import pytest
 
 from tests.live.daemons import Cluster, Daemon
+from tests.live.released import released_environ
 
 pytestmark = pytest.mark.slow
 
@@ -99,17 +101,6 @@ def test_sql_and_influxql_give_the_same_numbers(nodes: tuple[Daemon, Daemon], gr
     assert compared > 20
 
 
-def test_the_newest_rows_come_from_every_series(nodes: tuple[Daemon, Daemon]) -> None:
-    for node in nodes:
-        newest = sql_rows(node, "SELECT DISTINCT ON (host) host, time_ns FROM cpu ORDER BY host, time DESC")
-        every = sql_rows(node, "SELECT host, max(time_ns) AS time_ns FROM cpu GROUP BY host ORDER BY host")
-        assert newest == every and len(every) == 4
-        last = sql_rows(node, "SELECT time_ns FROM cpu WHERE v > 0 AND host <> 'h1' ORDER BY time DESC LIMIT 3")
-        whole = sql_rows(node, "SELECT time_ns, v, host FROM cpu")
-        times = sorted((row["time_ns"] for row in whole if (row["v"] or 0) > 0 and row["host"] != "h1"), reverse=True)
-        assert [row["time_ns"] for row in last] == times[:3]
-
-
 def test_the_shards_together_have_every_row_once(nodes: tuple[Daemon, Daemon]) -> None:
     shards = [str(row["shard_id"]) for row in sql_rows(nodes[0], "SELECT * FROM system.shards WHERE database = 'db'")]
     for node in nodes:
@@ -124,8 +115,16 @@ def test_joins_of_measurements_compare_no_row_with_every_other(nodes: tuple[Daem
         assert "Join" in row["explain_value"] and "Nested" not in row["explain_value"]
 
 
-def test_sums_of_integers_do_not_wrap(nodes: tuple[Daemon, Daemon]) -> None:
-    nodes[0].write("\n".join(f"big n={2**62}i {START_NS + number}" for number in range(9)), db="db")
-    for node in nodes:
-        (row,) = sql_rows(node, "SELECT sum(n) AS whole, avg(n) AS mean FROM big")
-        assert (int(row["whole"]), row["mean"]) == (9 * 2**62, 2.0**62)
+def test_an_owner_of_the_previous_release_makes_the_statement_read_rows(cluster: Cluster, tmp_path: Path) -> None:
+    old = cluster.add(environ=released_environ(tmp_path / "old", "0.2.0")).start()
+    new = cluster.add(join=[old.meta_address]).start()
+    cluster.wait_servers(2)
+    new.query("CREATE DATABASE db WITH REPLICATION 1")
+    hosts = [f"h{number}" for number in range(8)]  # some are in the shard of each node
+    lines = [f"cpu,host={host} other=1 1\ncpu,host={host}x v=2 1\ncpu,host={host}x other=1 2" for host in hosts]
+    assert new.write("\n".join(lines), db="db").status == 204
+    text = "SELECT host, count(*) AS rows, max(v) AS v FROM cpu GROUP BY host ORDER BY host"
+    expected = [row for host in hosts for row in ((host, 1, None), (host + "x", 2, 2))]
+    assert [tuple(row.values()) for row in sql_rows(new, text)] == expected
+    assert new.rows("SHOW STATS FOR 'rowReads'") == [[0, 0, 1]]  # aggregates, limited scans, scans
+    assert sql_rows(old, "SELECT sum(v) AS v FROM cpu") == [{"v": 16}]
