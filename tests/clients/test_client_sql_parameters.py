@@ -50,6 +50,8 @@ def test_asyncpg_encodes_values_by_the_described_types(url: str) -> None:
         (count("n * 0.1 >= $1"), [3.85], 1),
         (count("extract(day FROM time) >= $1"), [30.5], 1),
         (count("v < $1::numeric"), [Decimal("0.00025")], 3),
+        (count("v::numeric = $1::numeric AND v::float = $2::float"), [Decimal("0.0003"), 0.0003], 1),
+        ("SELECT $1::float", [1772323261.5], 1772323261.5),
         (count("n = ANY($1) AND host = ANY($2)"), [[1, 2, 3], ["h1"]], 2),
         (count("time > $1 AND time < $2"), [datetime.min, datetime.max], DAYS),  # sent as -infinity and infinity
         ("SELECT $1::numeric", [Decimal("0.1234567")], Decimal("0.1234567")),
@@ -115,6 +117,17 @@ def test_json_strings_are_not_rounded(server: Daemon, url: str) -> None:
     for condition, value in (("n > $1", "37.6"), ("v > $1::numeric", 0.00375), ("n * 1.0 >= $1", "37.04")):
         response = server.get("/sql", db="parameters", q=count(condition), params=json.dumps([value]))
         assert response.json["rows"] == [[2]], condition
+
+
+def test_column_names_do_not_show_rewrites(link: psycopg.Connection[Any]) -> None:
+    cursor = link.execute("SELECT %s::numeric, %s::float, 1::double, INTERVAL 'P1D'", [0.12345, 0.1])
+    assert [column.name for column in cursor.description] == [
+        "CAST($1 AS DECIMAL)",
+        "CAST($2 AS FLOAT)",
+        "CAST(1 AS double)",
+        "CAST('P1D' AS INTERVAL)",
+    ]
+    assert cursor.fetchone() == (Decimal("0.12345"), 0.1, 1, timedelta(days=1))
 
 
 def test_special_values_round_trip(link: psycopg.Connection[Any]) -> None:

@@ -26,7 +26,7 @@ from dsdbd.sql.worker.advice import table_advice
 from dsdbd.sql.worker.catalog_access import table_names, translate_catalog_statement
 from dsdbd.sql.worker.daemon_link import RequestFailed
 from dsdbd.sql.worker.instance import SCHEMA_PREFIX
-from dsdbd.sql.worker.parameter_values import numeric_cast_edits
+from dsdbd.sql.worker.parameter_values import wider_casts
 from dsdbd.sql.worker.temporal_literals import literal_edits
 
 if TYPE_CHECKING:
@@ -145,11 +145,12 @@ class Binder:
     ) -> tuple[BoundStatement, dict[str, str]]:
         """Return the statement without literals that DuckDB rejects and casts that round, and the new spellings."""
         edits = literal_edits(bound, self._instance, self._client.literal_context)
-        edits |= dict.fromkeys(numeric_cast_edits(bound.statement.tree, parameters), "DECIMAL")
+        if self._client.dialect == "duckdb":
+            edits |= wider_casts(bound, parameters)
         if edits:
             text = edited(bound.written, list(edits))
             bound = self._bind_tables(bound.explain, text, bound.relations, {}, is_translated=True)
-        return bound, {old: edit.text for edit, old in edits.items() if edit.text != "DOUBLE"}
+        return bound, {old: edit.text for edit, old in edits.items()}
 
     def _bind_tables(
         self, explain: str, text: str, relations: Mapping[str, Any], renamed: Mapping[str, str], *, is_translated: bool

@@ -6,7 +6,7 @@ import contextlib
 import re
 from collections.abc import Mapping
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import duckdb
 
@@ -17,11 +17,15 @@ from dsdbd.sql.worker.temporal_literals import is_unusual_temporal
 
 if TYPE_CHECKING:
     from dsdbd.sql.literals.timestamps import Context
+    from dsdbd.sql.worker.binding import BoundStatement
     from dsdbd.sql.worker.instance import Instance, Parameters
 
 _FRACTION = re.compile(r"[+-]?+(?:\d{0,38}+\.\d{1,38}+(?:[eE][+-]?\d\d?)?|\d{1,38}+[eE]-\d\d?)", re.ASCII)
 _DEFAULT_WHOLE_DIGITS, _DEFAULT_SCALE, _MAX_DIGITS = 15, 3, 38
 """DuckDB's ``numeric`` without a precision is DECIMAL(18, 3)."""
+_IMPRECISE_TYPES = {b"dec": "DECIMAL", b"decimal": "DECIMAL", b"numeric": "DECIMAL", b"float": "FLOAT"}
+_DOUBLE = "Float8"
+"""An unusual spelling, so that the original type can be restored in column names."""
 
 
 def duckdb_values(parameters: Parameters, query: str, instance: Instance, context: Context) -> Parameters:
@@ -40,23 +44,39 @@ def duckdb_values(parameters: Parameters, query: str, instance: Instance, contex
     return bound if isinstance(parameters, Mapping) else list(bound.values())
 
 
-def numeric_cast_edits(tree: object, parameters: Parameters) -> list[Edit]:
-    """Return the edits that widen ``$1::numeric`` if DuckDB's default precision would round the value."""
-    values = {name.lower(): value for name, value in _by_name(parameters).items()}
-    casts: list[tuple[Any, list[Decimal]]] = []
-    for node in nodes(tree) if values else ():
-        match node:
-            case {"class": "CAST", "child": {"class": "PARAMETER", "identifier": str(name)}, "type_expr": target}:
-                target = target["children"][0] if target.get("type_name") == "list" else target
-                if target.get("type_name", "").upper() in ("DECIMAL", "NUMERIC") and not target["children"]:
-                    casts.append((target, _decimals(values.get(name.lower()))))
-    numbers = [number for _, found in casts for number in found]
+def wider_casts(bound: BoundStatement, parameters: Parameters) -> dict[Edit, str]:
+    """Return the edits that keep ``$1::numeric`` and ``$1::float`` from rounding, with the type that each replaces.
+
+    DuckDB gives both types fewer digits than PostgreSQL. The statement's other casts to the same type are also widened,
+    so that ``v::numeric = $1::numeric`` still compares equally precise values.
+    """
+    if "$" not in bound.written and "?" not in bound.written:
+        return {}
+    values, text = {name.lower(): value for name, value in _by_name(parameters).items()}, bound.written.encode()
+    places: dict[str, set[tuple[int, int]]] = {"DECIMAL": set(), "FLOAT": set()}
+    cast_values: dict[str, list[object]] = {"DECIMAL": [], "FLOAT": []}
+    for node in (node for node in nodes(bound.statement.tree) if node.get("class") == "CAST"):
+        target = node["type_expr"]
+        target = target["children"][0] if target.get("type_name") == "list" else target
+        start, length = target["query_location"], target["query_location_length"]
+        if name := _IMPRECISE_TYPES.get(text[start : start + length].lower()):
+            places[name].add((start, length))
+            if node["child"]["class"] == "PARAMETER":
+                cast_values[name].append(values.get(node["child"]["identifier"].lower()))
+    wider = {
+        "DECIMAL": _decimal_type(_decimals(cast_values["DECIMAL"])),
+        "FLOAT": _DOUBLE if cast_values["FLOAT"] else "",
+    }
+    return {Edit(*place, kind): name for name, kind in wider.items() if kind for place in places[name]}
+
+
+def _decimal_type(numbers: list[Decimal]) -> str:
+    """Return a type that holds the numbers, or an empty string if DuckDB's default decimal type does."""
     whole = max([_DEFAULT_WHOLE_DIGITS, *(number.adjusted() + 1 for number in numbers)])
     scale = max([_DEFAULT_SCALE, *(-int(number.as_tuple().exponent) for number in numbers)])
     if (whole, scale) == (_DEFAULT_WHOLE_DIGITS, _DEFAULT_SCALE):
-        return []
-    wide = f"DECIMAL({whole + scale}, {scale})" if whole + scale <= _MAX_DIGITS else "DOUBLE"
-    return list({Edit(target["query_location"], target["query_location_length"], wide) for target, _ in casts})
+        return ""
+    return f"DECIMAL({whole + scale}, {scale})" if whole + scale <= _MAX_DIGITS else _DOUBLE
 
 
 def _by_name(parameters: Parameters) -> dict[str, object]:
