@@ -29,6 +29,7 @@ ZONES = (
     "Pacific/Chatham",
 )
 _EXACT_NAME = re.compile(r"<(\w+)>")
+_OTHER_CASE = re.compile(r"(?<!<)\b(V|HOST)\b")
 _PARTS = ("second", "minute", "hour", "day", "week", "month", "quarter", "year", "millisecond", "decade")
 _WIDTHS = (
     *("INTERVAL 5 MINUTE", "INTERVAL '7 minutes'", "INTERVAL '90 seconds'", "INTERVAL 1 HOUR", "INTERVAL '5 hours'"),
@@ -73,6 +74,8 @@ def random_statement(chance: random.Random, tables: Sequence[Table]) -> Statemen
         generator.volatile: 0.7,
     }
     text = chance.choices(list(forms), list(forms.values()))[0]()
+    if "<Twins>" in text and _OTHER_CASE.search(text):
+        return random_statement(chance, tables)  # docs/sql.md lists this as an error
     zone = chance.choice(ZONES) if chance.random() < 0.35 else "UTC"
     return Statement(text, zone, generator.parameters, generator.ordered)
 
@@ -132,8 +135,8 @@ class _Generator:
         return "'" + value.replace("'", "''") + "'" if isinstance(value, str) else str(value)
 
     def _allows_star(self, where: str) -> bool:
-        """Return False if ``*`` would select columns with other names in the reference."""
-        return not self._table.twins and "s::integer" not in where
+        """Return False if ``*`` would select other columns in the reference, which has all hidden columns or none."""
+        return not self._table.twins and not (self._table.changes and ("s::integer" in where or "time_ns" in where))
 
     # --- conditions
 

@@ -119,7 +119,8 @@ def _decode(expression: Any) -> Any:
 
 def _completed(call: _Call) -> _Call:
     """Return a call with its depth. DuckDB nests a chain of AND or OR, which becomes one call here."""
-    args, depth = [], 1
+    args: list[Any] = []
+    depth = 1
     for arg in call.args:
         is_chain = isinstance(arg, _Call) and arg.name == call.name and arg.name in _CONNECTIVES
         args += arg.args if is_chain else [arg]
