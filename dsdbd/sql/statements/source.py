@@ -67,7 +67,8 @@ class Source:
         for start in starts:
             found = list(itertools.islice(self.tokens(start), 2 * len(name.path) - 1))
             if tuple(map(self.name, found[::2])) == name.path and all(dot.value == "." for dot in found[1::2]):
-                edits.append(Edit(start, found[-1].end - start, text))
+                space = " " if self._ascii[start - 1 : start].isalnum() else ""  # as in FROM"cpu"
+                edits.append(Edit(start, found[-1].end - start, space + text))
         if not edits:
             raise SqlError(
                 f'write the name "{name.path[-1]}" in plain double quotes', "Parser", self.position(name.start)

@@ -85,6 +85,7 @@ def test_any_name_refers_to_what_is_stored_under_it(node):
             "a b",
             [[2, 1]],
         ),
+        ('SELECT"sum"("temp")s FROM"floor"', "s", [[20]]),
         ("SELECT TEMP FROM FLOOR", "temp", [[20]]),
         ('SELECT "public"."floor"."temp", d.autogen.floor.n FROM floor', "temp n", [[20, 1]]),
         ("SELECT public.floor.temp - week.floor.temp AS d FROM floor, week.floor", "d", [[13]]),
