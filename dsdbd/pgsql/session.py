@@ -220,7 +220,7 @@ class Session:
                 for value, oid, is_binary in zip(message.parameters, types, formats, strict=True)
             )
             parameters = await _without_blocking(lambda: list(values), size_bytes)
-        portal = Portal(prepared.command, parameters, message.result_formats, prepared.told)
+        portal = Portal(prepared.command, parameters, message.result_formats, prepared.told, declared=prepared.declared)
         if not message.portal:
             await self._runner.close_portal("")
         self._runner.add_portal(message.portal, portal, size_bytes)

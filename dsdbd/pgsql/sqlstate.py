@@ -35,6 +35,7 @@ class SqlState(StrEnum):
     BAD_TEXT = "22P02"
     BAD_PARAMETER = "22023"
     OUT_OF_RANGE = "22003"
+    DIVISION_BY_ZERO = "22012"
     BAD_DATETIME = "22007"
     DATETIME_OVERFLOW = "22008"
     IN_TRANSACTION = "25001"
@@ -95,6 +96,7 @@ _KINDS = {
     "Binder": SqlState.REFUSED,
     "Conversion": SqlState.BAD_TEXT,
     "Out of Range": SqlState.OUT_OF_RANGE,
+    "Divide by Zero": SqlState.DIVISION_BY_ZERO,
     "Invalid Input": SqlState.BAD_PARAMETER,
     "Mismatch Type": SqlState.WRONG_TYPES,
     "Not implemented": SqlState.NOT_SUPPORTED,

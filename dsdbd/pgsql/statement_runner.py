@@ -67,6 +67,8 @@ class Portal(msgspec.Struct):
     """Whether it outlives its transaction."""
     settings: Mapping[str, Any] | None = None
     """The session's settings when the portal was created. Its query runs later, but must not see later changes."""
+    declared: tuple[str, ...] = ()
+    """The type that the client declared for each parameter, or an empty string."""
 
 
 class StatementRunner:
@@ -175,7 +177,7 @@ class StatementRunner:
             case commands.DeclareCursor(name, question, is_held):
                 if self.transaction == IDLE and not is_held:
                     raise _needs_transaction("DECLARE CURSOR")
-                cursor = Portal(question, portal.parameters, is_held=is_held)
+                cursor = Portal(question, portal.parameters, is_held=is_held, declared=portal.declared)
                 self.add_portal(name, cursor, len(question.text))
                 return Outcome("DECLARE CURSOR")
             case commands.FetchRows(name, count, is_move):
@@ -205,7 +207,9 @@ class StatementRunner:
 
     async def _ask(self, question: Question, portal: Portal) -> RowStream:
         access = await self._access()
-        session = msgspec.structs.replace(access.session, **(portal.settings or self.settings.for_statement()))
+        session = msgspec.structs.replace(
+            access.session, parameter_types=portal.declared, **(portal.settings or self.settings.for_statement())
+        )
         try:
             answer = await self._questions.run(question.text, session, portal.parameters)
         except SqlError as error:

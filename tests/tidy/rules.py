@@ -42,6 +42,7 @@ PURE_MODULES = (
     "dsdbd/coordinator/reads/running_queries.py",
     "dsdbd/coordinator/reads/slow_queries.py",
     "dsdbd/sql/catalog/*.py",
+    "dsdbd/sql/postgresql/*.py",
     "dsdbd/services/shard_groups.py",
     "dsdbd/services/placement/replica_counts.py",
     "dsdbd/services/continuous_query_schedule.py",

@@ -48,6 +48,8 @@ def to_binary(values: pa.Array) -> pa.Array:
         return to_text(values, "")
     if is_list(kind):
         return _list(values)
+    if isinstance(values, pa.ExtensionArray) and postgres_type(kind).name == "numeric":
+        return pa.array([text and _numeric_of_text(text) for text in values.storage.to_pylist()], pa.binary())
     if isinstance(values, pa.ExtensionArray):
         return values.storage.cast(pa.binary())
     if pa.types.is_binary(kind):
@@ -119,6 +121,17 @@ def _numeric(values: pa.Array) -> pa.Array:
     data = np.ascontiguousarray(digits[used])
     body = pa.Array.from_buffers(pa.binary(), len(values), [None, pa.py_buffer(places), pa.py_buffer(data)])
     return with_nulls(pc.binary_join_element_wise(fixed_size(heads), body, b""), values)
+
+
+def _numeric_of_text(text: str) -> bytes:
+    """Return the binary form of one decimal string."""
+    whole, _, fraction = text.lstrip("-").partition(".")
+    padded = "0" * (-len(whole) % 4) + whole + fraction + "0" * (-len(fraction) % 4)
+    groups = np.array([int(padded[start : start + 4]) for start in range(0, len(padded), 4)], ">i2")
+    digits = np.trim_zeros(groups)
+    weight = (len(whole) - 1) // 4 - int(groups.astype(bool).argmax()) if len(digits) else 0
+    head = np.array((len(digits), weight, _NEGATIVE * text.startswith("-"), len(fraction)), _NUMBER_HEAD)
+    return bytes(head.tobytes() + digits.tobytes())
 
 
 def _limbs(values: pa.Array, factor: int) -> tuple[Any, list[Any]]:

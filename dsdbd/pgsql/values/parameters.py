@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
 from dsdbd.pgsql.values.binary import POSTGRES_EPOCH_S
 from dsdbd.pgsql.values.types import type_of_oid
+from dsdbd.sql.literals.arrays import array_items
 from dsdbd.sql.literals.intervals import SECOND_US, Interval
 from dsdbd.sql.literals.timestamps import Context
 from dsdbd.sql.literals.values import (
@@ -27,7 +28,7 @@ from dsdbd.sql.literals.values import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable
 
     from dsdbd.sql.catalog.types import PostgresType
 
@@ -37,8 +38,6 @@ _STRING_TYPES = frozenset(("bpchar", "char", "cstring", "json", "name", "text", 
 _MAX_DECIMAL_DIGITS = 38
 _DOUBLE_DIGITS = 17
 _MAX_NUMERIC_CHARS = 150_000
-_ARRAY_ELEMENT = re.compile(r'\s*+(?:"((?:[^"\\]++|\\.)*+)"|((?:\s*+(?:[^",{}\\\s]++|\\.))++))\s*+([,}])', re.S | re.A)
-_ARRAY_ESCAPE = re.compile(r"\\(.)", re.S)
 _ESCAPED_BYTES = re.compile(rb"(?:[^\\]++|\\\\|\\[0-3][0-7]{2})*+")
 
 
@@ -63,29 +62,11 @@ def decode(data: bytes | None, kind: PostgresType, *, is_binary: bool, context: 
 def _from_text(text: str, kind: PostgresType, context: Context) -> Any:
     if kind.element:
         element = type_of_oid(kind.element)
-        values = [None if item is None else _from_text(item, element, context) for item in _array_items(text.strip())]
+        values = [None if item is None else _from_text(item, element, context) for item in array_items(text.strip())]
         return _array(values, element)
     if kind.name in TEMPORAL_TYPES:
         return parse_temporal(text, kind.name, context)
     return _TEXT_READERS.get(kind.name, str)(text)
-
-
-def _array_items(text: str) -> Iterator[str | None]:
-    """Yield the elements of an array with one dimension, such as ``{1,NULL,"a b"}``."""
-    if not text.startswith("{"):
-        raise ValueError(text)
-    if text[1:].strip() == "}":
-        return
-    start, delimiter = 1, ","
-    while delimiter == ",":
-        item = _ARRAY_ELEMENT.match(text, start)
-        if item is None:
-            raise ValueError(text)
-        quoted, plain, delimiter = item.groups()
-        yield None if plain and plain.upper() == "NULL" else _ARRAY_ESCAPE.sub(r"\1", plain or quoted)
-        start = item.end()
-    if start != len(text):
-        raise ValueError(text)
 
 
 def _array(values: list[Any], element: PostgresType) -> list[Any]:

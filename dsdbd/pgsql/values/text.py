@@ -5,7 +5,6 @@ Arrow writes whole columns; only values that it writes in another way than Postg
 
 from __future__ import annotations
 
-import math
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -15,7 +14,8 @@ import pyarrow.compute as pc
 
 from dsdbd.pgsql.values.types import is_list
 from dsdbd.query.time_zones import zone_offsets
-from dsdbd.sql.catalog.types import postgres_type
+from dsdbd.sql.catalog.types import POSTGRESQL, postgres_type
+from dsdbd.sql.literals.output import float_text, interval_text
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -42,6 +42,8 @@ def to_text(values: pa.Array, zone: str) -> pa.Array:
         return _json(values)
     if is_list(kind):
         return _list(values, zone)
+    if isinstance(kind, pa.OpaqueType) and kind.vendor_name == POSTGRESQL:
+        return values.storage.cast(pa.binary())
     if isinstance(values, pa.ExtensionArray):
         return _one_by_one(values, str)
     if pa.types.is_boolean(kind):
@@ -56,7 +58,7 @@ def to_text(values: pa.Array, zone: str) -> pa.Array:
         return pa.array(texts, mask=~valid(values)).cast(pa.binary())
     texts = values.cast(pa.string())
     if kind == pa.float64():
-        texts = _mended(texts, values, pc.invert(_is_usual(values)), _float)
+        texts = _mended(texts, values, pc.invert(_is_usual(values)), float_text)
     elif pa.types.is_decimal(kind):
         texts = _mended(texts, values, pc.match_substring(texts, "E"), "{:f}".format)
     elif pa.types.is_time(kind):
@@ -85,22 +87,6 @@ def interval_parts(values: pa.Array) -> tuple[Any, Any, Any]:
     return parts["months"], parts["days"], parts["ns"] // 1000
 
 
-def interval_text(months: int, days: int, time_us: int) -> str:
-    """An interval, such as ``1 year 2 mons -3 days +04:05:06``."""
-    years, months = int(months / 12), int(np.fmod(months, 12))
-    words: list[str] = []
-    for count, unit in ((years, "year"), (months, "mon"), (days, "day")):
-        if count:
-            sign = "+" if count > 0 and words and words[-1].startswith("-") else ""
-            words.append(f"{sign}{count} {unit}{'' if count == 1 else 's'}")
-    if time_us or not words:
-        sign = "-" if time_us < 0 else "+" if words and words[-1].startswith("-") else ""
-        seconds, fraction = divmod(abs(time_us), SECOND_US)
-        part = f".{fraction:06}".rstrip("0") if fraction else ""
-        words.append(f"{sign}{seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}{part}")
-    return " ".join(words)
-
-
 def _one_by_one(values: pa.Array, text_of: Callable[[Any], str]) -> pa.Array:
     texts = [None if value is None else text_of(value) for value in values.to_pylist()]
     return pa.array(texts, pa.string()).cast(pa.binary())
@@ -118,18 +104,6 @@ def _is_usual(values: pa.Array) -> pa.Array:
     """Which numbers Arrow writes as PostgreSQL does."""
     size = pc.abs(values)
     return pc.or_(pc.and_(pc.greater_equal(size, 1e-4), pc.less(size, 1e10)), pc.equal(size, 0))
-
-
-def _float(value: float) -> str:
-    """The shortest text that gives the same number, with an exponent from 10 to the 15th on."""
-    if not math.isfinite(value):
-        return "NaN" if math.isnan(value) else "Infinity" if value > 0 else "-Infinity"
-    text = repr(value)
-    if "e" in text or abs(value) < 1e15:
-        return text.removesuffix(".0")
-    digits = text.lstrip("-").replace(".", "").rstrip("0")
-    mantissa = digits[0] + (f".{digits[1:]}" if len(digits) > 1 else "")
-    return f"{'-' if value < 0 else ''}{mantissa}e+15"
 
 
 def _hex(values: pa.Array) -> pa.Array:

@@ -9,6 +9,8 @@ from typing import Any
 import msgspec
 import pyarrow as pa
 
+POSTGRESQL = "PostgreSQL"
+"""The vendor name of an opaque Arrow type whose values are strings in the text format of the named type."""
 _FIRST_FUNCTION_OID = 15_000
 _ARROW = {
     "bool": pa.bool_(),
@@ -79,6 +81,8 @@ def postgres_type(arrow: Any) -> PostgresType:
 
 def _name_of(arrow: Any) -> str:
     kinds = pa.types
+    if isinstance(arrow, pa.OpaqueType) and arrow.vendor_name == POSTGRESQL:
+        return str(arrow.type_name)
     if kinds.is_dictionary(arrow):
         return _name_of(arrow.value_type)
     if kinds.is_list(arrow) or kinds.is_large_list(arrow) or kinds.is_fixed_size_list(arrow):

@@ -30,7 +30,7 @@ _SPELLINGS = {
     "millisecond": "ms msec msecs msecond mseconds milliseconds",
     "microsecond": "us usec usecs usecond useconds microseconds",
 }
-_UNITS = {word: unit for unit, words in _SPELLINGS.items() for word in (unit, *words.split())}
+UNITS = {word: unit for unit, words in _SPELLINGS.items() for word in (unit, *words.split())}
 _FIELD = re.compile(
     r"""[\s,@]*+(?:(?P<sign>[+-]?+)\s*+(?:
         (?P<clock>\d++:\d++(?::\d++)?+(?:\.\d*+)?+)
@@ -113,7 +113,7 @@ def _parse_fields(text: str) -> Interval:
 def _field_value(field: re.Match[str], implied_unit: str) -> tuple[Interval, list[str]]:
     """Return the value of one field and the units that it specifies."""
     sign = -1 if field["sign"] == "-" else 1
-    unit = _UNITS.get(field["unit"] or implied_unit)
+    unit = UNITS.get(field["unit"] or implied_unit)
     if field["number"] and unit:
         whole, _, fraction = field["number"].partition(".")
         return _quantity(sign * int(whole or 0), sign * float(f"0.{fraction}"), unit), [unit]

@@ -24,6 +24,8 @@ _FUNCTIONS = frozenset(
     time_bucket timezone to_char to_date to_timestamp today
     to_years to_quarters to_months to_weeks to_days to_hours to_minutes to_seconds to_milliseconds to_microseconds
     year quarter month week day dayofweek dayofyear isodow hour minute second
+    chr isfinite isinf make_timestamp make_timestamptz not_like_escape not_ilike_escape printf
+    postgres_interval postgres_numeric postgres_numeric_key
     """.split()  # noqa: SIM905
 )
 """Scalar functions that return equal results for equal arguments within one statement."""

@@ -25,6 +25,7 @@ from dsdbd.sql.tables.table import Column, MeasurementTable, columns_of, omitted
 from dsdbd.sql.worker.advice import table_advice
 from dsdbd.sql.worker.catalog_access import table_names, translate_catalog_statement
 from dsdbd.sql.worker.daemon_link import RequestFailed
+from dsdbd.sql.worker.dialect import translate_query
 from dsdbd.sql.worker.instance import SCHEMA_PREFIX
 from dsdbd.sql.worker.parameter_values import wider_casts
 from dsdbd.sql.worker.temporal_literals import literal_edits
@@ -32,6 +33,7 @@ from dsdbd.sql.worker.temporal_literals import literal_edits
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
+    from dsdbd.sql.postgresql.translation import Translation
     from dsdbd.sql.worker.daemon_link import DaemonLink
     from dsdbd.sql.worker.instance import Instance, Parameters
 
@@ -66,6 +68,8 @@ class BoundStatement(msgspec.Struct, kw_only=True):
     """The edits that order ``first`` and ``last``."""
     renamed: Mapping[str, str] = {}
     """The replacements of identifiers and literals, by their original text."""
+    translation: Translation | None = None
+    """The translation from the postgresql dialect, which determines the names and types of the result columns."""
 
     @property
     def all_edits(self) -> list[Edit]:
@@ -116,9 +120,13 @@ class Binder:
     def bind(self, text: str, parameters: Parameters = ()) -> BoundStatement:
         """Return the statement with views for its tables, and with casts that are wide enough for the parameters."""
         explain, query = split_explain(text)
-        written, relations = translate_catalog_statement(query, self._client, self._daemon)
+        translation = None
+        if self._client.dialect == "postgresql":
+            translation = translate_query(query, self._client, self._instance.functions, self._find_one)
+        written = query if translation is None else translation.text
+        written, relations = translate_catalog_statement(written, self._client, self._daemon)
         bound = self._bind_tables(explain, written, relations, {}, is_translated=written != query)
-        bound, literals = self._with_exact_values(bound, parameters)
+        bound, literals = self._with_exact_values(bound, parameters) if translation is None else (bound, {})
         if new_names := renamed_columns([table.columns for table in bound.tables]):
             edits, used = rename_identifiers(Source(bound.written), new_names, bound.edits.values())
             if edits:
@@ -132,7 +140,14 @@ class Binder:
             bound.order_edits = order_by_time(bound.statement, Source(bound.written), time_columns)
         if len(bound.statement.tables) == len(bound.tables) == 1:
             self._daemon.limit = find_limit(bound.statement.tree, {one.name.start: one.columns for one in bound.tables})
+        bound.translation = translation
         return bound
+
+    def _find_one(self, path: tuple[str, ...]) -> protocol.FoundTable:
+        (found,) = self.find([path])
+        if found is None:
+            raise self._missing(TableName(path, 0), 0)
+        return found
 
     def find(self, paths: Sequence[tuple[str, ...]]) -> list[protocol.FoundTable | None]:
         """Return the table for each name, or None if it does not exist."""

@@ -64,6 +64,10 @@ def describe(bound: BoundStatement, instance: Instance, declared_types: Sequence
 
     ``declared_types`` has the PostgreSQL type that the client declared for each parameter, or an empty string.
     """
+    if bound.translation is not None:
+        parameters = bound.translation.parameters
+        nulls = dict.fromkeys(map(str, range(1, len(parameters) + 1)))
+        return Description(parameters, instance.describe(bound.text, nulls))
     names = parameter_names(bound.statement.tree)
     declared = {str(number): kind for number, kind in enumerate(declared_types, 1) if kind}
     found = {name: _DECLARED[kind] for name, kind in declared.items() if kind in _DECLARED}

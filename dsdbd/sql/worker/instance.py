@@ -15,6 +15,7 @@ from dsdbd.sql.answer import SqlError
 from dsdbd.sql.catalog.formatting.macros import add_formatting_functions
 from dsdbd.sql.catalog.functions import DEFINITIONS
 from dsdbd.sql.statements.statement import quoted
+from dsdbd.sql.worker.dialect import prepare_connection
 from dsdbd.sql.worker.duckdb_errors import sql_error
 from dsdbd.sql.worker.functions import Functions, add_functions
 from dsdbd.sql.worker.parsing import parse
@@ -62,6 +63,8 @@ class Instance:
             self._connection.execute(f"CREATE TEMP {definition}")
         add_formatting_functions(self._connection)
         add_functions(self._connection, functions.found)
+        if dialect == "postgresql":
+            prepare_connection(self._connection)
         self._connection.execute("SET enable_external_access = false")
         self._connection.execute("SET allowed_configs = ['TimeZone']")
         self._connection.execute("SET lock_configuration = true")

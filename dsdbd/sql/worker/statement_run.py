@@ -11,6 +11,8 @@ import pyarrow as pa
 from dsdbd.limits import MAX_SQL_ROW_BYTES
 from dsdbd.sql import protocol
 from dsdbd.sql.answer import Description, SqlError
+from dsdbd.sql.postgresql.errors import runtime_error
+from dsdbd.sql.postgresql.translation import converted
 from dsdbd.sql.statements.statement import Statement, nodes, written_place
 from dsdbd.sql.worker.binding import Binder
 from dsdbd.sql.worker.description import describe
@@ -117,6 +119,8 @@ class StatementRun:
 
     def _with_names(self, schema: Any, names: list[str]) -> Any:
         assert self._bound is not None, "the statement has been bound"
+        if self._bound.translation is not None and not self._bound.explain:
+            return self._bound.translation.schema(schema)
         names = names.copy()
         for index, item in () if self._bound.explain else _items_with_qualified_columns(self._bound.statement):
             names[index] = self._instance.generated_name(item)  # binding has shortened the qualifiers
@@ -136,6 +140,8 @@ class StatementRun:
 
     def _sql_error(self, error: Exception) -> SqlError:
         bound = self._bound
+        if self._client.dialect == "postgresql" and (raised := runtime_error(str(error))):
+            return raised
         found = to_sql_error(str(error), "" if bound is None else bound.text)
         if bound is None:
             return found
@@ -173,4 +179,7 @@ def _encoded(schema: Any, batches: list[Any]) -> Any:
             "as separate rows",
             "Too Large",
         )
-    return protocol.encode_rows(schema, [batch.rename_columns(schema.names)])
+    same_types = batch.schema.types == schema.types
+    return protocol.encode_rows(
+        schema, [batch.rename_columns(schema.names) if same_types else converted(batch, schema)]
+    )

@@ -28,25 +28,34 @@ def as_user(*command: str) -> None:
 
 
 @contextmanager
-def server() -> Iterator[Path]:
-    """The directory with the socket of a server that has TABLES."""
+def empty_server() -> Iterator[Path]:
+    """Yield the directory with the socket of a server that has the empty database DATABASE."""
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         directory.chmod(0o777)
         data = str(directory / "data")
-        as_user(f"{PROGRAMS}/initdb", "-D", data, "-U", USER, "-A", "trust", "--encoding=UTF8", "--locale=C.UTF-8")
+        as_user(
+            f"{PROGRAMS}/initdb", "-D", data, "-U", USER, "-A", "trust", "-N", "--encoding=UTF8", "--locale=C.UTF-8"
+        )
         as_user(f"{PROGRAMS}/pg_ctl", "-D", data, "-w", "-l", f"{data}/log", "-o", f"-k {name} -h ''", "start")
         try:
             ask(directory, "template1", f"CREATE DATABASE {DATABASE}")
-            ask(directory, DATABASE, "CREATE SCHEMA one_week")
-            for table in TABLES:
-                columns = [f"{quoted(name)} {postgres_type(kind).name}" for name, kind in table.columns]
-                columns[0] += " NOT NULL"
-                place = f"{table.schema}.{quoted(table.name)}"
-                ask(directory, DATABASE, f"CREATE TABLE {place} ({', '.join(columns)})")
             yield directory
         finally:
             as_user(f"{PROGRAMS}/pg_ctl", "-D", data, "-w", "-m", "immediate", "stop")
+
+
+@contextmanager
+def server() -> Iterator[Path]:
+    """Yield the directory with the socket of a server that has TABLES."""
+    with empty_server() as directory:
+        ask(directory, DATABASE, "CREATE SCHEMA one_week")
+        for table in TABLES:
+            columns = [f"{quoted(name)} {postgres_type(kind).name}" for name, kind in table.columns]
+            columns[0] += " NOT NULL"
+            place = f"{table.schema}.{quoted(table.name)}"
+            ask(directory, DATABASE, f"CREATE TABLE {place} ({', '.join(columns)})")
+        yield directory
 
 
 def ask(directory: Path, database: str, text: str) -> list[list[str]]:

@@ -1,0 +1,216 @@
+"""Translates function calls: finds the kind of function, and writes the clauses of aggregates and windows."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from dsdbd.sql.catalog.functions import FUNCTIONS as CATALOG_FUNCTIONS
+from dsdbd.sql.postgresql import aggregates, casts, strings
+from dsdbd.sql.postgresql.datetimes import define_datetimes
+from dsdbd.sql.postgresql.environment import CatalogStatement
+from dsdbd.sql.postgresql.errors import bad_argument, fail, invalid, unsupported
+from dsdbd.sql.postgresql.numbers import define_numbers
+from dsdbd.sql.postgresql.parser import Node, names
+from dsdbd.sql.postgresql.signatures import Signatures, rejected
+from dsdbd.sql.postgresql.types import INT8, INTERVAL, MOMENTS, NAMES, Expr, Type, from_duckdb, identifier
+
+if TYPE_CHECKING:
+    from dsdbd.sql.postgresql.expressions import Expressions
+
+_INTERVAL_PARAMETERS = ("years", "months", "weeks", "days", "hours", "mins", "secs")
+_FRAME_UNITS = {0x2: "RANGE", 0x4: "ROWS", 0x8: "GROUPS"}
+_FRAME_STARTS = {0x20: "UNBOUNDED PRECEDING", 0x200: "CURRENT ROW", 0x800: "{} PRECEDING", 0x2000: "{} FOLLOWING"}
+_FRAME_ENDS = {0x100: "UNBOUNDED FOLLOWING", 0x400: "CURRENT ROW", 0x1000: "{} PRECEDING", 0x4000: "{} FOLLOWING"}
+_FRAME_EXCLUSIONS = {0x8000: " EXCLUDE CURRENT ROW", 0x10000: " EXCLUDE GROUP", 0x20000: " EXCLUDE TIES"}
+"""The bits of ``frameOptions``; the lowest bit is set if the window has a frame clause."""
+
+
+def _scalars() -> Signatures:
+    table = Signatures()
+    define_numbers(table)
+    strings.define_strings(table)
+    define_datetimes(table)
+    # sql/catalog replaces these calls in the translated statement.
+    table.define("version() text", "version()")
+    table.define("current_schema() name", "current_schema()")
+    table.define("current_database() name", "current_database()")
+    table.define("current_setting(text) text", "current_setting({0})")
+    table.define("current_setting(text, bool) text", "current_setting({0}, {1})")
+    table.define("set_config(text, text, bool) text", "set_config({0}, {1}, {2})")
+    table.define("quote_ident(text) text", "quote_ident({0})")
+    table.define("pg_backend_pid() int4", "CAST(pg_backend_pid() AS INTEGER)")
+    return table
+
+
+def _sets() -> Signatures:
+    """Return the set-returning functions, as functions that return an array."""
+    table = Signatures()
+    zero_step = bad_argument("step size cannot equal zero")
+    step = f"CASE WHEN {{2}} = 0 THEN {fail(zero_step, 'BIGINT')} ELSE {{2}} END"
+    table.define("generate_series(T, T) T[]", "generate_series({0}, {1})", ("int4", "int8"))
+    table.define("generate_series(T, T, T) T[]", f"generate_series({{0}}, {{1}}, {step})", ("int4", "int8"))
+    step = f"CASE WHEN {{2}} = to_days(0) THEN {fail(zero_step, 'INTERVAL')} ELSE {{2}} END"
+    table.define("generate_series(T, T, interval) T[]", f"generate_series({{0}}, {{1}}, {step})", MOMENTS[1:])
+    numeric = rejected("generate_series() of numeric values", "Generate integers and scale them.")
+    table.define("generate_series(numeric, numeric)", numeric)
+    table.define("generate_series(numeric, numeric, numeric)", numeric)
+    for name in ("regexp_split_to_", "string_to_"):
+        table.overloads[f"{name}table"] = SCALARS.overloads[f"{name}array"]
+    return table
+
+
+SCALARS = _scalars()
+SETS = _sets()
+
+
+def function_name(fields: Node) -> str:
+    """Return the name of the function that a ``FuncCall`` calls."""
+    *schema, name = names(fields["funcname"])
+    if schema == ["information_schema"]:
+        raise CatalogStatement(f"the function {name}")
+    if schema not in ([], ["pg_catalog"], ["public"]) or fields.get("func_variadic"):
+        raise unsupported(f"this call of {'.'.join([*schema, name])}")
+    return name
+
+
+def rows_of(expressions: Expressions, fields: Node) -> Expr | None:
+    """Return the rows of a set-returning function as an array, or None if the call is of another kind of function."""
+    name = function_name(fields)
+    if name != "unnest" and name not in SETS.overloads:
+        return None
+    arguments = expressions.translate_all(fields.get("args", ()))
+    if name != "unnest":
+        return SETS.call(name, arguments)
+    if len(arguments) != 1 or not arguments[0].type.is_array:
+        raise unsupported("unnest() of anything other than one array")
+    return arguments[0]
+
+
+def translate_call(expressions: Expressions, fields: Node) -> Expr:
+    """Translate a ``FuncCall``."""
+    name, nodes = function_name(fields), fields.get("args", ())
+    if name in aggregates.AGGREGATES or name in aggregates.WINDOW_FUNCTIONS:
+        return _aggregate(expressions, name, fields)
+    if any(key in fields for key in ("over", "agg_order", "agg_filter", "agg_distinct", "agg_star")):
+        raise unsupported(f"the aggregate or window function {name}")
+    if rows := rows_of(expressions, fields):
+        return Expr(f"CAST(unnest({rows}) AS {rows.type.element.duckdb})", rows.type.element)
+    arguments = expressions.translate_all(_interval_arguments(nodes) if name == "make_interval" else nodes)
+    if name in SCALARS.overloads:
+        return SCALARS.call(name, arguments)
+    if name in expressions.environment.functions:
+        return _user_function(name, arguments, *expressions.environment.functions[name])
+    if name in NAMES and len(arguments) == 1:  # date(time)
+        return casts.cast(arguments[0], Type(name))
+    if expr := strings.polymorphic(name, arguments):
+        return expr
+    if name in CATALOG_FUNCTIONS:
+        raise CatalogStatement(f"the function {name}")
+    return SCALARS.call(name, arguments)
+
+
+def _interval_arguments(nodes: Sequence[Node]) -> list[Node]:
+    """Return all arguments of ``make_interval`` in order."""
+    given: dict[str, Node] = dict.fromkeys(_INTERVAL_PARAMETERS, {"A_Const": {"ival": {}}})  # noqa: RUF024
+    for position, node in zip(_INTERVAL_PARAMETERS, nodes, strict=False):
+        named = node.get("NamedArgExpr", {"name": position, "arg": node})
+        given[named["name"]] = named["arg"]
+    return [*given.values(), *nodes[len(_INTERVAL_PARAMETERS) :]]
+
+
+def _user_function(name: str, arguments: Sequence[Expr], parameters: Sequence[str], result: str) -> Expr:
+    if len(arguments) != len(parameters):
+        raise invalid(f"No function matches the call: {name}() takes {len(parameters)} arguments")
+    converted = []
+    for argument, kind in zip(arguments, map(from_duckdb, parameters), strict=True):
+        if kind.name != "other" and not casts.is_implicit(argument.type.name, kind.name):
+            raise invalid(f"No function matches the call: {name}() takes {kind.name}, not {argument.type.name}")
+        converted.append(casts.resolved(argument) if kind.name == "other" else casts.cast(argument, kind))
+    return Expr(f"{identifier(name)}({', '.join(one.sql for one in converted)})", from_duckdb(result))
+
+
+def _aggregate(expressions: Expressions, name: str, fields: Node) -> Expr:
+    over = f" OVER ({_window(expressions, fields['over'])})" if "over" in fields else ""
+    sorts = [node["SortBy"] for node in fields.get("agg_order", ())]
+    expressions.scope.aggregate_depth += not over
+    arguments = expressions.translate_all(fields.get("args", ()))
+    if name in ("first", "last") and len(arguments) == 1 and not (over or sorts):
+        columns = expressions.scope.columns
+        arguments += [time.expr] if (time := columns.find("time_ns") or columns.find("time")) else []
+    ordered = expressions.translate_all([sort["node"] for sort in sorts])
+    condition = f" FILTER (WHERE {expressions.condition(fields['agg_filter'])})" if "agg_filter" in fields else ""
+    expressions.scope.aggregate_depth -= not over
+    call = aggregates.Call(fields.get("agg_distinct", False), "", condition + over)
+    if fields.get("agg_within_group"):
+        if len(sorts) != 1:
+            raise unsupported(f"{name}() with several WITHIN GROUP columns")
+        return aggregates.ordered_set(name, arguments, ordered[0], call, is_descending="DESC" in direction(sorts[0]))
+    if name in aggregates.WINDOW_FUNCTIONS:
+        return aggregates.window_function(name, arguments, call)
+    order = order_by([sort_term(expr) + direction(sort) for expr, sort in zip(ordered, sorts, strict=True)])
+    return aggregates.aggregate(name, arguments, aggregates.Call(call.is_distinct, order, call.suffix))
+
+
+def sort_term(expr: Expr) -> str:
+    """Return a term for ORDER BY, GROUP BY and the like, where DuckDB would read a bare constant as a position."""
+    expr = casts.resolved(expr)
+    key = casts.sort_key(expr)
+    return (
+        f"CAST({key} AS {expr.type.duckdb})" if key[0].isdecimal() or key[0] == "'" or key in ("true", "false") else key
+    )
+
+
+def direction(sort: Node) -> str:
+    """Return the direction and NULL order of a ``SortBy``. The default NULL order is a setting of the instance."""
+    if sort["sortby_dir"] == "SORTBY_USING":
+        raise unsupported("ORDER BY with USING")
+    nulls = {"SORTBY_NULLS_FIRST": " NULLS FIRST", "SORTBY_NULLS_LAST": " NULLS LAST"}.get(sort["sortby_nulls"], "")
+    return (" DESC" if sort["sortby_dir"] == "SORTBY_DESC" else "") + nulls
+
+
+def order_by(terms: Sequence[str]) -> str:
+    """Return an ORDER BY clause with a leading space, or an empty string."""
+    return f" ORDER BY {', '.join(terms)}" if terms else ""
+
+
+def _window(expressions: Expressions, window: Node) -> str:
+    if "name" in window:  # OVER w
+        window = _named_window(expressions, window["name"])
+    if "refname" in window:
+        window = _named_window(expressions, window["refname"]) | window
+    partitions = [sort_term(expr) for expr in expressions.translate_all(window.get("partitionClause", ()))]
+    sorts = [node["SortBy"] for node in window.get("orderClause", ())]
+    ordered = expressions.translate_all([sort["node"] for sort in sorts])
+    text = f"PARTITION BY {', '.join(partitions)}" if partitions else ""
+    text += order_by([sort_term(expr) + direction(sort) for expr, sort in zip(ordered, sorts, strict=True)])
+    options = window["frameOptions"]
+    if not options & 1:
+        return text
+    unit, start, end, exclusion = (
+        next((clause for bit, clause in table.items() if options & bit), "")
+        for table in (_FRAME_UNITS, _FRAME_STARTS, _FRAME_ENDS, _FRAME_EXCLUSIONS)
+    )
+    first, last = (
+        _frame_offset(expressions.translate(window[key]), ordered if unit == "RANGE" else None) if key in window else ""
+        for key in ("startOffset", "endOffset")
+    )
+    return f"{text} {unit} BETWEEN {start.format(first)} AND {end.format(last)}{exclusion}"
+
+
+def _named_window(expressions: Expressions, name: str) -> Node:
+    if name not in expressions.scope.windows:
+        raise invalid(f'window "{name}" does not exist')
+    return expressions.scope.windows[name]
+
+
+def _frame_offset(offset: Expr, ordered: Sequence[Expr] | None) -> str:
+    """Return the offset of a frame; ``ordered`` is the ORDER BY list of a RANGE frame."""
+    if ordered is None:
+        return casts.cast(offset, INT8).sql
+    if len(ordered) != 1 or casts.needs_key(ordered[0]) or ordered[0].type.name in ("time", "interval"):
+        raise unsupported("RANGE with an offset for this ORDER BY clause")
+    offset = casts.cast(offset, INTERVAL if ordered[0].type.name in MOMENTS else Type(ordered[0].type.name))
+    if casts.needs_key(offset):
+        raise unsupported("RANGE with this numeric offset")
+    return offset.sql

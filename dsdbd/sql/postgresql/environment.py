@@ -1,0 +1,85 @@
+"""What the parts of the translator share while they translate one statement."""
+
+from __future__ import annotations
+
+import functools
+import itertools
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, TypeAlias
+
+import msgspec
+
+from dsdbd.sql.postgresql.errors import unsupported
+from dsdbd.sql.postgresql.parser import Node, long_names, may_be_truncated, too_complex
+from dsdbd.sql.postgresql.scopes import Query, Scope
+from dsdbd.sql.postgresql.types import Parameter
+
+_WORK_PER_CHAR, _BASE_WORK = 400, 4_000_000
+
+
+class Table(msgspec.Struct, frozen=True):
+    """A table: the names and Arrow types of its columns, and the schemas that may qualify its name.
+
+    ``hidden`` has the columns that ``*`` does not include.
+    """
+
+    columns: Mapping[str, Any]
+    qualifiers: Sequence[tuple[str, ...]] = ()
+    hidden: frozenset[str] = frozenset()
+
+
+FindTable: TypeAlias = Callable[[tuple[str, ...]], Table]
+"""Returns the table with a possibly qualified name. Raises SqlError if it does not exist."""
+UserFunctions: TypeAlias = Mapping[str, tuple[Sequence[str], str]]
+"""The DuckDB types of the parameters and of the result of each user-defined function."""
+
+
+class CatalogStatement(Exception):
+    """The statement uses a relation, type or function that only ``sql/catalog`` implements."""
+
+
+class Environment:
+    """The inputs and the state of one translation."""
+
+    def __init__(
+        self,
+        text: str,
+        find_table: FindTable,
+        functions: UserFunctions,
+        query: Callable[[Environment, Node, Scope], Query],
+    ) -> None:
+        self.find_table = find_table
+        self.functions = {name.lower(): signature for name, signature in functions.items()}
+        self.parameters: dict[int, Parameter] = {}
+        self.subquery_names: dict[int, str] = {}
+        self._text = text
+        self._query = query
+        self._numbers = itertools.count(1)
+        self._work_left = _BASE_WORK + _WORK_PER_CHAR * len(text)
+
+    def query(self, node: Node, parent: Scope) -> Query:
+        """Translate the fields of a nested ``SelectStmt``."""
+        query = self._query(self, node, parent)
+        self.charge(len(query.sql))
+        return query
+
+    def full_name(self, name: str) -> str:
+        """Return a name as it is written. Measurements and fields can have longer names than PostgreSQL allows."""
+        written = self._long_names.get(name, {name}) if may_be_truncated(name) else {name}
+        if len(written) > 1:
+            raise unsupported(f'different names that start with "{name}" in one statement')
+        return next(iter(written))
+
+    @functools.cached_property
+    def _long_names(self) -> dict[str, set[str]]:
+        return long_names(self._text)
+
+    def alias(self) -> str:
+        """Return a table alias that is unique in the statement."""
+        return f'"#t{next(self._numbers)}"'
+
+    def charge(self, chars: int) -> None:
+        """Account for generated text. The limit keeps the cost of a translation linear in the statement's size."""
+        self._work_left -= chars
+        if self._work_left < 0:
+            raise too_complex()

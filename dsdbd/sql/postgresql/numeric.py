@@ -1,0 +1,138 @@
+"""PostgreSQL's ``numeric`` arithmetic on decimal strings, including its rules for the scale of a result."""
+
+from __future__ import annotations
+
+import decimal
+import functools
+from collections.abc import Callable, Sequence
+from decimal import Decimal
+
+from dsdbd.sql.postgresql.errors import bad_argument, division_by_zero, out_of_range, unsupported
+
+MAX_DIGITS = 1_000
+_SIGNIFICANT_DIGITS = 16
+_EXACT = decimal.Context(prec=5 * MAX_DIGITS, rounding=decimal.ROUND_HALF_UP)
+_COMPLEMENT = str.maketrans("0123456789", "9876543210")
+
+
+def read(text: str) -> Decimal:
+    """Return the value of a decimal string, which may have an exponent."""
+    value = Decimal(text)
+    if not value.is_finite():
+        raise unsupported("NaN and infinity as numeric values", "Use float8.")
+    if abs(value.adjusted()) > MAX_DIGITS or len(text) > 2 * MAX_DIGITS:
+        raise out_of_range(f"numeric value has more than {MAX_DIGITS} digits")
+    return value
+
+
+def write(value: Decimal) -> str:
+    """Return a value as PostgreSQL prints it."""
+    return format(value if value else value.copy_abs(), "f")
+
+
+def _scale(value: Decimal) -> int:
+    return max(0, -int(value.as_tuple().exponent))
+
+
+def _rounded(value: Decimal, scale: int, rounding: str = decimal.ROUND_HALF_UP) -> Decimal:
+    return value.quantize(Decimal((0, (1,), -max(-MAX_DIGITS, min(scale, MAX_DIGITS)))), rounding, _EXACT)
+
+
+def _leading_group(value: Decimal) -> tuple[int, int]:
+    """Return the weight and the value of the first base-10,000 digit, on which PostgreSQL bases result scales."""
+    weight = value.adjusted() // 4 if value else 0
+    return weight, abs(int(value.scaleb(-4 * weight, _EXACT)))
+
+
+def _division_scale(left: Decimal, right: Decimal) -> int:
+    (left_weight, left_group), (right_weight, right_group) = _leading_group(left), _leading_group(right)
+    weight = left_weight - right_weight - (left_group <= right_group)
+    return min(max(_SIGNIFICANT_DIGITS - 4 * weight, _scale(left), _scale(right)), MAX_DIGITS)
+
+
+def _divisor(value: Decimal) -> Decimal:
+    if not value:
+        raise division_by_zero()
+    return value
+
+
+def _divide(left: Decimal, right: Decimal) -> Decimal:
+    scale = _division_scale(left, _divisor(right))
+    truncated = _EXACT.divide_int(left.scaleb(scale + 1, _EXACT), right)
+    return _rounded(truncated.scaleb(-scale - 1, _EXACT), scale)
+
+
+def _context(digits: int) -> decimal.Context:
+    """Return a context for irrational results that have this many digits after rounding."""
+    return decimal.Context(prec=max(digits, 1) + 25)
+
+
+def _root(value: Decimal, scale: int) -> Decimal:
+    if value < 0:
+        raise bad_argument("cannot take square root of a negative number")
+    return _rounded(value.sqrt(_context(scale + value.adjusted() // 2)), scale)
+
+
+def _sqrt(value: Decimal, _: Decimal) -> Decimal:
+    return _root(value, max(_SIGNIFICANT_DIGITS - (2 * _leading_group(value)[0] + 1), _scale(value)))
+
+
+def _power(base: Decimal, exponent: Decimal) -> Decimal:
+    if exponent != exponent.to_integral_value() or abs(exponent) * len(write(base)) > 2 * MAX_DIGITS:
+        raise unsupported("a numeric power with a fractional or large exponent", "Cast the base to float8.")
+    power = _EXACT.power(base, abs(int(exponent))) if exponent else Decimal(1)
+    result = _EXACT.divide(1, _divisor(power)) if exponent < 0 else power
+    scale = max(_SIGNIFICANT_DIGITS, _scale(base))
+    return _rounded(result, scale)
+
+
+_OPERATIONS: dict[str, Callable[[Decimal, Decimal], Decimal]] = {
+    "+": _EXACT.add,
+    "-": _EXACT.subtract,
+    "*": _EXACT.multiply,
+    "/": _divide,
+    "%": lambda left, right: _EXACT.remainder(left, _divisor(right)),
+    "^": _power,
+    "div": lambda left, right: _EXACT.divide_int(left, _divisor(right)),
+    "round": lambda value, scale: _rounded(value, int(scale)),
+    "trunc": lambda value, scale: _rounded(value, int(scale), decimal.ROUND_DOWN),
+    "floor": lambda value, _: _rounded(value, 0, decimal.ROUND_FLOOR),
+    "ceil": lambda value, _: _rounded(value, 0, decimal.ROUND_CEILING),
+    "abs": lambda value, _: value.copy_abs(),
+    "sign": lambda value, _: Decimal((value > 0) - (value < 0)),
+    "sqrt": _sqrt,
+    "trim_scale": lambda value, _: value.normalize(_EXACT),
+}
+
+
+def compute(operation: str, left: str, right: str) -> str:
+    """Apply an operator or function; unary functions ignore ``right``."""
+    return write(_OPERATIONS[operation](read(left), read(right)))
+
+
+def aggregate(function: str, texts: Sequence[str | None]) -> str | None:
+    """Return the extreme, sum, average, variance or standard deviation of the values that are not NULL."""
+    values = [read(text) for text in texts if text is not None]
+    count = Decimal(len(values))
+    if count <= function.endswith("_samp"):
+        return None
+    if function in ("min", "max"):
+        return write((min if function == "min" else max)(reversed(values)))
+    total = functools.reduce(_EXACT.add, values)
+    if function in ("sum", "avg"):
+        return write(total if function == "sum" else _divide(total, count))
+    squares = functools.reduce(_EXACT.add, (_EXACT.multiply(value, value) for value in values))
+    numerator = _EXACT.subtract(_EXACT.multiply(count, squares), _EXACT.multiply(total, total))
+    if numerator <= 0:
+        return "0"
+    variance = _divide(numerator, count * (count - function.endswith("_samp")))
+    return write(variance if function.startswith("var") else _root(variance, _scale(variance)))
+
+
+def sort_key(text: str) -> str:
+    """Return a string that compares like the number: equal for 1.0 and 1.00."""
+    value = read(text)
+    if not value:
+        return "1"
+    key = f"{value.adjusted() + 5 * MAX_DIGITS:04}" + write(value).replace(".", "").strip("-0")
+    return "2" + key if value > 0 else "0" + key.translate(_COMPLEMENT) + "~"
