@@ -34,11 +34,13 @@ def _scalars() -> Signatures:
     # sql/catalog replaces these calls in the translated statement.
     table.define("version() text", "version()")
     table.define("current_schema() name", "current_schema()")
+    table.define("current_schemas(bool) name[]", "current_schemas({0})")
     table.define("current_database() name", "current_database()")
     table.define("current_setting(text) text", "current_setting({0})")
     table.define("current_setting(text, bool) text", "current_setting({0}, {1})")
     table.define("set_config(text, text, bool) text", "set_config({0}, {1}, {2})")
     table.define("quote_ident(text) text", "quote_ident({0})")
+    table.define("pg_is_in_recovery() bool", "pg_is_in_recovery()")
     table.define("pg_backend_pid() int4", "CAST(pg_backend_pid() AS INTEGER)")
     return table
 
@@ -134,7 +136,12 @@ def _aggregate(expressions: Expressions, name: str, fields: Node) -> Expr:
     over = f" OVER ({_window(expressions, fields['over'])})" if "over" in fields else ""
     sorts = [node["SortBy"] for node in fields.get("agg_order", ())]
     expressions.scope.aggregate_depth += not over
-    arguments = expressions.translate_all(fields.get("args", ()))
+    nodes = fields.get("args", ())
+    if name == "count" and len(nodes) == 1 and "RowExpr" in nodes[0]:  # count(DISTINCT (a, b))
+        entries = map(sort_term, expressions.translate_all(nodes[0]["RowExpr"].get("args", ())))
+        arguments = [Expr(f"row({', '.join(entries)})", Type("other"))]
+    else:
+        arguments = expressions.translate_all(nodes)
     if name in ("first", "last") and len(arguments) == 1 and not (over or sorts):
         columns = expressions.scope.columns
         arguments += [time.expr] if (time := columns.find("time_ns") or columns.find("time")) else []
@@ -211,6 +218,6 @@ def _frame_offset(offset: Expr, ordered: Sequence[Expr] | None) -> str:
     if len(ordered) != 1 or casts.needs_key(ordered[0]) or ordered[0].type.name in ("time", "interval"):
         raise unsupported("RANGE with an offset for this ORDER BY clause")
     offset = casts.cast(offset, INTERVAL if ordered[0].type.name in MOMENTS else Type(ordered[0].type.name))
-    if casts.needs_key(offset):
-        raise unsupported("RANGE with this numeric offset")
+    if casts.needs_key(offset) or (offset.type.scale or 0) > (ordered[0].type.scale or 0):
+        raise unsupported("a RANGE offset with more decimal places than the ORDER BY expression")
     return offset.sql

@@ -222,6 +222,7 @@ def _extract(unit: Expr, value: Expr) -> Expr:
         raise unsupported(f"extracting '{field}' from a value of type {kind}")
     scale = 3 if field == "millisecond" else 6
     sql = f"(CAST({micros} AS {whole.duckdb}) * CAST('1e-{scale}' AS DECIMAL(38,{scale})))"
+    double = double if value.literal is None else ""  # it has microseconds only for the years of stored points
     return Expr(sql, Type(NUMERIC.name, scale), as_double=double, as_floor=double)
 
 

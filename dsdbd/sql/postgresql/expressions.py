@@ -124,7 +124,7 @@ class Expressions:
 
     def _collate(self, fields: Node) -> Expr:
         collation = names(fields["collname"])[-1]
-        if collation not in ("default", "ucs_basic", "C.utf8", "C"):
+        if collation not in ("default", "C.utf8"):
             raise unsupported(f'the collation "{collation}"')
         return self.translate(fields["arg"])
 

@@ -122,17 +122,7 @@ def compute(operation: str, left: Expr, right: Expr = _ZERO) -> Expr:
 def _numeric_operator(operator: str, left: Expr, right: Expr) -> Expr:
     scales = left.type.scale, right.type.scale
     if operator == "/":
-        quotient = compute("/", left, right)
-        if (
-            left.as_floor
-            and left.as_double
-            and right.literal
-            and right.literal.isdecimal()
-            and 0 < int(right.literal) < 10**8
-        ):
-            # The quotient of a timestamp's microseconds is never close enough to an integer for rounding to matter.
-            return Expr(quotient.sql, NUMERIC, as_floor=f"({left.as_double} / {right.literal})")
-        return quotient
+        return _quotient(left, right)
     if scales[0] is None or scales[1] is None:
         return compute(operator, left, right)
     result = Type("numeric", scales[0] + scales[1] if operator == "*" else max(scales[0], scales[1]))
@@ -141,6 +131,26 @@ def _numeric_operator(operator: str, left: Expr, right: Expr) -> Expr:
     if operator == "%":  # DuckDB would compute it in floating point
         return represent(compute("%", left, right), result)
     return Expr(f"({left} {operator} {right})", result)
+
+
+def _quotient(left: Expr, right: Expr) -> Expr:
+    """Divide numerics, with a fast form for ``floor(x / constant)``, which is how clients compute buckets.
+
+    A quotient of integers below 1e15 is never so close to an integer that rounding it changes the floor.
+    """
+    quotient = compute("/", left, right)
+    if left.type.scale is None or right.type.scale is None or not 0 < float(right.literal or 0) < 10**8:
+        return quotient
+    if left.as_floor and left.as_double and right.type.scale == 0:  # the form that aggregate pushdown recognizes
+        return Expr(quotient.sql, NUMERIC, as_floor=f"({left.as_double} / {right.literal})")
+    scale = max(left.type.scale, right.type.scale)
+    if scale > 6 or len(left.sql) > 400 or left.is_volatile:
+        return quotient
+    dividend, divisor = (f"CAST(CAST({one} * {10**scale} AS BIGINT) AS DOUBLE)" for one in (left, right))
+    fast, slow = f"CAST(floor({dividend} / {divisor}) AS {_WHOLE.duckdb})", _whole("floor", quotient)
+    return Expr(
+        quotient.sql, NUMERIC, as_floor=f"CASE WHEN abs({left}) < {10 ** (15 - scale)} THEN {fast} ELSE {slow} END"
+    )
 
 
 def _negative(value: Expr) -> Expr:
@@ -154,7 +164,7 @@ def _absolute(value: Expr) -> Expr:
 def _whole(function: str, value: Expr) -> Expr:
     if function == "floor" and value.as_floor:
         floor = f"floor({value.as_floor})"
-        return Expr(f"CAST({floor} AS {_WHOLE.duckdb})", _WHOLE, as_double=floor)
+        return Expr(f"CAST({floor} AS {_WHOLE.duckdb})", _WHOLE, as_double=f"CAST({floor} AS DOUBLE)")
     if value.type == NUMERIC:
         return represent(compute(function, value), _WHOLE)
     return Expr(f"CAST({function}({value}) AS {_WHOLE.duckdb})", _WHOLE)

@@ -220,6 +220,8 @@ class _Select:
         self._environment.charge(len(expr.sql))
         if "unnest(" in expr.sql and "(SELECT " not in expr.sql:
             raise unsupported("set-returning functions in GROUP BY", "Move the function to the FROM clause.")
+        if is_nested and '"#t' not in expr.sql:  # DuckDB would also replace the constant in other expressions
+            raise unsupported("constants in grouping sets")
         if casts.needs_key(expr):
             if is_nested:
                 raise unsupported("grouping sets of numeric values that differ in scale", _VARYING_SCALE)
@@ -231,6 +233,8 @@ class _Select:
 
     def _sort_term(self, node: Node) -> str:
         index = self._position(node, prefer_input=False)
+        if names(node.get("CollateClause", {}).get("collname", ()))[-1:] == ["C"]:  # it has the default order
+            node = node["CollateClause"]["arg"]
         expr = self._expressions.translate(node) if index is None else self._value(index)
         self._environment.charge(len(expr.sql))
         if index is None and (expr.is_volatile or "unnest(" in expr.sql):

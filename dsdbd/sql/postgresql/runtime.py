@@ -25,6 +25,8 @@ from dsdbd.sql.postgresql.patterns import translate_regex
 SETTINGS = {
     "default_null_order": "postgres",
     "integer_division": "true",
+    # Clients rely on the order of a subquery, as in SELECT * FROM (… ORDER BY …) t LIMIT 10.
+    "preserve_insertion_order": "true",
     "ieee_floating_point_ops": "false",
     # These optimizers merge time + '1 month' with time + '30 days', because the two intervals compare as equal.
     "disabled_optimizers": "common_subexpressions,common_aggregate,common_subplan",

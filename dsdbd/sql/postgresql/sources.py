@@ -113,10 +113,11 @@ def _function(environment: Environment, fields: Node, lateral: Scope) -> Source:
     name = fields["alias"]["aliasname"] if "alias" in fields else function
     rows = calls.rows_of(expressions, node["FuncCall"]) if "FuncCall" in node else None
     if rows is None:
-        rows = casts.array([casts.resolved(expressions.translate(node))])
-    element = rows.type.element
-    # The table function generate_series produces its rows as they are needed.
-    call = rows.sql if rows.sql.startswith("generate_series(") else f"unnest({rows})"
+        value = casts.resolved(expressions.translate(node))
+        element, call = value.type, f"unnest([{value}])"
+    else:
+        # The table function generate_series produces its rows as they are needed.
+        element, call = rows.type.element, rows.sql if rows.sql.startswith("generate_series(") else f"unnest({rows})"
     columns = [Column(name, Expr(f"CAST(f.value AS {element.duckdb})", element))]
     if fields.get("ordinality"):
         columns.append(Column("ordinality", Expr("f.place", INT8)))
@@ -160,6 +161,8 @@ def _using(kind: str, shared: Sequence[str], left: Namespace, right: Namespace) 
             raise invalid(f'column "{name}" of the USING clause not found in both tables')
         conditions.append(comparisons.compare("=", first.expr, second.expr))
         one, other = casts.unify([first.expr, second.expr])
+        if kind == "INNER" and first.expr.type.name != one.type.name:  # PostgreSQL prefers the column without a cast
+            one = other
         value = {"RIGHT": other, "FULL": Expr(f"coalesce({one}, {other})", one.type)}.get(kind, one)
         merged.append(Column(name, value))
     return comparisons.connect("AND", conditions), merged

@@ -13,7 +13,7 @@ from dsdbd.sql.postgresql.signatures import Signatures, literal, rejected
 from dsdbd.sql.postgresql.types import BOOL, INT4, STRINGS, TEXT, UNKNOWN, Expr, quote, render, repeatable
 
 _BACKSLASH, _NO_FLAGS = casts.string("\\"), casts.string("")
-_FORMAT_PART = re.compile(r"%%|%(?:[1-9]\d?\$)?s|%.?|[^%]++", re.DOTALL)
+_FORMAT_PART = re.compile(r"%%|%(?:[1-9]\d?\$)?[sI]|%.?|[^%]++", re.DOTALL)
 
 
 def define_strings(table: Signatures) -> None:
@@ -28,6 +28,9 @@ def define_strings(table: Signatures) -> None:
     define("upper(text) text", "replace(upper(replace({0}, 'ß', chr(1114111))), chr(1114111), 'ß')")
     define("initcap(text) text", "postgres_initcap({0})")
     define("reverse(text) text", "array_to_string(list_reverse(string_split({0}, '')), '')")
+    quoted = "CASE WHEN contains({0}, '\\') THEN 'E' ELSE '' END "
+    quoted += "|| '''' || replace(replace({0}, '\\', '\\\\'), '''', '''''') || ''''"
+    define("quote_literal(text) text", f"({quoted})")
     define("md5(text) text", "md5({0})")
     define("ascii(text) int4", "ascii({0})")
     define("chr(int4) text", f"CASE WHEN {{0}} = 0 THEN {_failure('null character not permitted')} ELSE chr({{0}}) END")
@@ -212,12 +215,13 @@ def _format(template: str, values: Sequence[Expr]) -> Expr:
         if not part.startswith("%") or part == "%%":
             parts.append(quote(part.replace("%%", "%")))
             continue
-        if not part.endswith("s"):
+        if part[-1] not in "sI":
             raise unsupported(f"the format() specifier {part}")
         index = int(part[1:-2]) if "$" in part else index + 1
         if index > len(values):
             raise bad_argument("too few arguments for format()")
-        parts.append(casts.output_text(values[index - 1]))
+        value = casts.output_text(values[index - 1])
+        parts.append(value if part[-1] == "s" else f"quote_ident({value})")
     return Expr(f"concat({', '.join(parts)})", TEXT)
 
 

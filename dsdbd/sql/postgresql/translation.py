@@ -14,7 +14,7 @@ from dsdbd.sql.literals.timestamps import Context
 from dsdbd.sql.postgresql import casts, values
 from dsdbd.sql.postgresql.environment import CatalogStatement, Environment, FindTable, UserFunctions
 from dsdbd.sql.postgresql.errors import unsupported
-from dsdbd.sql.postgresql.parser import Node, parse, too_complex
+from dsdbd.sql.postgresql.parser import Node, names, parse, too_complex
 from dsdbd.sql.postgresql.queries import translate_query
 from dsdbd.sql.postgresql.scopes import Scope
 from dsdbd.sql.postgresql.sources import is_catalog_relation, table_path
@@ -88,6 +88,8 @@ def _translate(select: Node, environment: Environment, parameter_types: Sequence
             raise
         if others:
             raise unsupported(f"{error} in a statement that also reads the table {others[0]}") from None
+        if not catalogs and _has_imprecise_cast(select):
+            raise unsupported(f"{error} in a statement that also casts to numeric or float") from None
         return None
     numbers = range(1, max(environment.parameters, default=0) + 1)
     parameters = [environment.parameters.get(number, Parameter(number)).type for number in numbers]
@@ -115,3 +117,9 @@ def _tables(select: Node) -> tuple[list[str], list[str]]:
     paths = [table_path(node) for node in found if "relname" in node]
     catalogs = [path[-1] for path in paths if is_catalog_relation(path)]
     return catalogs, [path[-1] for path in paths if path not in defined and not is_catalog_relation(path)]
+
+
+def _has_imprecise_cast(select: Node) -> bool:
+    """Return whether DuckDB would lose digits in a cast of the untranslated statement."""
+    types = (node["typeName"] for node in nodes(select) if "typeName" in node)
+    return any(names(kind["names"])[-1] in ("numeric", "float8") and "typmods" not in kind for kind in types)

@@ -55,7 +55,8 @@ _FORMS = {
     "numeric": (
         "(<numeric> <arithmetic> <exact>) ; (<exact> <arithmetic> <numeric>) ; (<numeric> % <exact>) ; "
         "<number>::numeric ; round(<numeric>, <small>) ; trunc(<numeric>, <small>) ; round(<numeric>) ; "
-        "floor(<numeric>) ; ceil(<numeric>) ; abs(<numeric>) ; sign(<numeric>) ; (- <numeric>) ; "
+        "floor(<numeric>) ; floor(<exact> / 0.3) ; "
+        "ceil(<numeric>) ; abs(<numeric>) ; sign(<numeric>) ; (- <numeric>) ; "
         "<number>::numeric(12,2) ; sqrt(abs(<numeric>)) ; (<numeric> ^ <small>) ; div(<numeric>, <exact>) ; "
         "extract(<field> FROM <moment>) ; extract(<field> FROM <interval>) ; "
         "floor(extract(epoch FROM <moment>) / 300) ; extract(<field> FROM <moment>::timestamp::time) ; "
