@@ -155,6 +155,9 @@ def _aggregate(expressions: Expressions, name: str, fields: Node) -> Expr:
         return aggregates.ordered_set(name, arguments, ordered[0], call, is_descending="DESC" in direction(sorts[0]))
     if name in aggregates.WINDOW_FUNCTIONS:
         return aggregates.window_function(name, arguments, call)
+    if name in ("array_agg", "string_agg") and not (sorts or over) and expressions.environment.has_sorted_query:
+        # With several threads, DuckDB does not aggregate the rows in the order of the subquery.
+        raise unsupported(f"{name}() that relies on a sorted subquery", f"Write ORDER BY inside {name}().")
     order = order_by([sort_term(expr) + direction(sort) for expr, sort in zip(ordered, sorts, strict=True)])
     return aggregates.aggregate(name, arguments, aggregates.Call(call.is_distinct, order, call.suffix))
 

@@ -52,6 +52,8 @@ class Environment:
         self.functions = {name.lower(): signature for name, signature in functions.items()}
         self.parameters: dict[int, Parameter] = {}
         self.subquery_names: dict[int, str] = {}
+        self.has_sorted_query = False
+        """Whether a query with ORDER BY has been translated, which the following ones may read."""
         self._text = text
         self._query = query
         self._numbers = itertools.count(1)
@@ -60,6 +62,7 @@ class Environment:
     def query(self, node: Node, parent: Scope) -> Query:
         """Translate the fields of a nested ``SelectStmt``."""
         query = self._query(self, node, parent)
+        self.has_sorted_query |= "sortClause" in node
         self.charge(len(query.sql))
         return query
 

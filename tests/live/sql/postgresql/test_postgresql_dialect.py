@@ -128,6 +128,7 @@ def test_errors_name_the_construct_and_the_other_dialect(servers: Servers) -> No
         "SELECT note::int FROM cpu",
     ):
         assert result_of(servers.dsdb, statement).sqlstate == result_of(servers.postgresql, statement).sqlstate
+    assert result_of(servers.dsdb, "SELECT array_agg(n) FROM (SELECT n FROM cpu ORDER BY n) t").sqlstate == "0A000"
     assert result_of(servers.dsdb, "SELECT 1" + "+1" * 100_000).sqlstate == "54001"
 
 
