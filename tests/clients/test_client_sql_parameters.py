@@ -56,6 +56,7 @@ def test_asyncpg_encodes_values_by_the_described_types(url: str) -> None:
         (count("time > $1 AND time < $2"), [datetime.min, datetime.max], DAYS),  # sent as -infinity and infinity
         ("SELECT $1::numeric", [Decimal("0.1234567")], Decimal("0.1234567")),
         ("SELECT max(n) * 1.0 * $1 FROM m", [Decimal("0.00001")], Decimal("0.00039")),
+        ("SELECT $1::numeric", [0.9], Decimal("0.9")),
         ("SELECT $1 + 1", [2**40], 2**40 + 1),
         ("SELECT $1::uuid::text", [uuid.UUID(int=7)], str(uuid.UUID(int=7))),
         ("SELECT $1::date", [date.max], date.max),
@@ -128,6 +129,15 @@ def test_column_names_do_not_show_rewrites(link: psycopg.Connection[Any]) -> Non
         "CAST('P1D' AS INTERVAL)",
     ]
     assert cursor.fetchone() == (Decimal("0.12345"), 0.1, 1, timedelta(days=1))
+
+
+def test_long_numerics(link: psycopg.Connection[Any]) -> None:
+    assert link.execute("SELECT %s", [[Decimal("1e30"), Decimal("1e-30")]]).fetchone() == ([1e30, 1e-30],)
+    with pytest.raises(psycopg.errors.NumericValueOutOfRange):
+        link.execute("SELECT %s", [Decimal("1e-400")])
+    link.execute("SET dsdb.dialect = postgresql")
+    exact = Decimal.from_float(0.9)
+    assert link.execute("SELECT %t, %b", [exact, exact]).fetchone() == (exact, exact)
 
 
 def test_special_values_round_trip(link: psycopg.Connection[Any]) -> None:

@@ -35,9 +35,9 @@ if TYPE_CHECKING:
 _TRUE, _FALSE = ("true", "yes", "on", "1"), ("false", "no", "off", "0")
 _STRING_TYPES = frozenset(("bpchar", "char", "cstring", "json", "name", "text", "unknown", "varchar", "xml"))
 """The types whose binary format is their text format."""
-_MAX_DECIMAL_DIGITS = 38
-_DOUBLE_DIGITS = 17
-_MAX_NUMERIC_CHARS = 150_000
+_MAX_NUMERIC_DIGITS = 2_000
+"""On each side of the decimal point. The exact value of any double fits."""
+_MAX_PADDING_DIGITS = 40
 _ESCAPED_BYTES = re.compile(rb"(?:[^\\]++|\\\\|\\[0-3][0-7]{2})*+")
 
 
@@ -62,18 +62,10 @@ def decode(data: bytes | None, kind: PostgresType, *, is_binary: bool, context: 
 def _from_text(text: str, kind: PostgresType, context: Context) -> Any:
     if kind.element:
         element = type_of_oid(kind.element)
-        values = [None if item is None else _from_text(item, element, context) for item in array_items(text.strip())]
-        return _array(values, element)
+        return [None if item is None else _from_text(item, element, context) for item in array_items(text.strip())]
     if kind.name in TEMPORAL_TYPES:
         return parse_temporal(text, kind.name, context)
     return _TEXT_READERS.get(kind.name, str)(text)
-
-
-def _array(values: list[Any], element: PostgresType) -> list[Any]:
-    """Return the values of an array. DuckDB would round decimals that do not fit one DECIMAL type, even to zero."""
-    if element.name == "numeric" and _width([one for one in values if isinstance(one, Decimal)]) > _MAX_DECIMAL_DIGITS:
-        return [None if value is None else float(value) for value in values]
-    return values
 
 
 def _bool(text: str) -> bool:
@@ -108,24 +100,13 @@ def _in_range(value: float, text: str) -> float:
     return value
 
 
-def _numeric(text: str) -> Decimal | float:
-    """Return a decimal, or the nearest double if the number has more digits than DuckDB's DECIMAL."""
-    if len(text) > _MAX_NUMERIC_CHARS:
-        raise OverflowError("too many digits")
-    value, nearest = Decimal(text), _float8(text)
-    if not value.is_finite():
-        return nearest
-    if len(value.as_tuple().digits) > _DOUBLE_DIGITS and not nearest.is_integer() and value == Decimal(nearest):
-        # asyncpg sends the float 0.9 with all 53 digits of its binary value.
-        value = Decimal(repr(nearest))
-    return value if _width([value]) <= _MAX_DECIMAL_DIGITS else nearest
-
-
-def _width(values: list[Decimal]) -> int:
-    """Return the precision of the smallest DECIMAL type that holds all the values."""
-    whole = max((value.adjusted() + 1 for value in values), default=0)
-    places = max((-int(value.as_tuple().exponent) for value in values), default=0)
-    return max(whole, 0) + max(places, 0)
+def _numeric(text: str) -> Decimal:
+    value = Decimal(text)
+    if value.is_snan():
+        raise ValueError(text)
+    if value.is_finite() and max(value.adjusted(), -int(value.as_tuple().exponent)) > _MAX_NUMERIC_DIGITS:
+        raise OverflowError(text)
+    return value
 
 
 _TEXT_READERS: dict[str, Callable[[str], Any]] = {
@@ -160,17 +141,19 @@ def _from_binary(data: bytes, kind: PostgresType) -> Any:
     raise PgsqlError(SqlState.NOT_SUPPORTED, message, "Send the value as text.")
 
 
-def _numeric_from_binary(data: bytes) -> Decimal | float:
+def _numeric_from_binary(data: bytes) -> Decimal:
     count, weight, sign, places = struct.unpack_from(">HhHH", data)
     if sign & 0xC000 == 0xC000:
-        return {0xD000: math.inf, 0xF000: -math.inf}.get(sign, math.nan)
+        return Decimal({0xD000: "Infinity", 0xF000: "-Infinity"}.get(sign, "NaN"))
     groups = struct.unpack(f">{count}H", data[8:])
     if max(groups, default=0) > 9999:
         raise ValueError("not a digit")
     digits = "".join(f"{group:04}" for group in groups)
     value = Decimal(f"{'-' if sign else ''}{digits or '0'}E{(weight + 1 - count) * 4}")
+    if (weight + 1) * 4 + places > len(digits) + _MAX_PADDING_DIGITS:
+        return _numeric(str(value))  # padding would let a few bytes occupy kilobytes
     exact = decimal.Context(prec=decimal.MAX_PREC, rounding=decimal.ROUND_DOWN)
-    return _numeric(str(value.quantize(Decimal(f"1E-{places}"), context=exact) if weight < 10 else value))
+    return _numeric(str(value.quantize(Decimal(f"1E-{places}"), context=exact)))
 
 
 def _array_from_binary(data: bytes, element: PostgresType) -> list[Any]:
@@ -191,7 +174,7 @@ def _array_from_binary(data: bytes, element: PostgresType) -> list[Any]:
         start += max(length, 0)
     if start != len(data):
         raise ValueError("wrong length")
-    return _array(values, element)
+    return values
 
 
 def _date(days: int) -> Any:

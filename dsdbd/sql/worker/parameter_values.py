@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import re
 from collections.abc import Mapping
 from decimal import Decimal
@@ -10,6 +11,7 @@ from typing import TYPE_CHECKING
 
 import duckdb
 
+from dsdbd.sql.answer import SqlError
 from dsdbd.sql.literals.values import TypedText, parse_temporal
 from dsdbd.sql.statements.statement import Edit, nodes
 from dsdbd.sql.worker.parameter_types import NUMBERS, TEMPORAL, base_type, infer_types
@@ -21,14 +23,15 @@ if TYPE_CHECKING:
     from dsdbd.sql.worker.instance import Instance, Parameters
 
 _FRACTION = re.compile(r"[+-]?+(?:\d{0,38}+\.\d{1,38}+(?:[eE][+-]?\d\d?)?|\d{1,38}+[eE]-\d\d?)", re.ASCII)
-_DEFAULT_WHOLE_DIGITS, _DEFAULT_SCALE, _MAX_DIGITS = 15, 3, 38
-"""DuckDB's ``numeric`` without a precision is DECIMAL(18, 3)."""
+_MAX_DIGITS, _DOUBLE_DIGITS = 38, 17
+_DEFAULT_DECIMAL = Decimal("999999999999999.999")
+"""The maximum of DuckDB's ``numeric`` without a precision, which is DECIMAL(18, 3)."""
 _IMPRECISE_TYPES = {b"dec": "DECIMAL", b"decimal": "DECIMAL", b"numeric": "DECIMAL", b"float": "FLOAT"}
 _DOUBLE = "Float8"
 """An unusual spelling, so that the original type can be restored in column names."""
 
 
-def duckdb_values(parameters: Parameters, query: str, instance: Instance, context: Context) -> Parameters:
+def duckdb_values(parameters: Parameters, bound: BoundStatement, instance: Instance, context: Context) -> Parameters:
     """Return the values to bind to a query.
 
     DuckDB casts a string to the type that it is compared with, so it would read "0.9" as 1 next to an integer. Such
@@ -38,10 +41,12 @@ def duckdb_values(parameters: Parameters, query: str, instance: Instance, contex
     strings = {name: value for name, value in values.items() if isinstance(value, str)}
     unsafe = [name for name, text in strings.items() if _FRACTION.fullmatch(text) or is_unusual_temporal(text, context)]
     if unsafe:
-        types = {name.lower(): kind for name, kind in infer_types(instance, query, {}).items()}
+        types = {name.lower(): kind for name, kind in infer_types(instance, bound.query, {}).items()}
         values |= {name: _converted(strings[name], types.get(name.lower(), ""), context) for name in unsafe}
-    bound = {name: _duckdb_value(value) for name, value in values.items()}
-    return bound if isinstance(parameters, Mapping) else list(bound.values())
+    # The postgresql dialect computes with decimal strings, so it needs no approximation.
+    convert_numeric = _fitted if bound.translation is None else _as_digits
+    values = {name: _duckdb_value(convert_numeric(value)) for name, value in values.items()}
+    return values if isinstance(parameters, Mapping) else list(values.values())
 
 
 def wider_casts(bound: BoundStatement, parameters: Parameters) -> dict[Edit, str]:
@@ -62,7 +67,7 @@ def wider_casts(bound: BoundStatement, parameters: Parameters) -> dict[Edit, str
         if name := _IMPRECISE_TYPES.get(text[start : start + length].lower()):
             places[name].add((start, length))
             if node["child"]["class"] == "PARAMETER":
-                cast_values[name].append(values.get(node["child"]["identifier"].lower()))
+                cast_values[name].append(_fitted(values.get(node["child"]["identifier"].lower())))
     wider = {
         "DECIMAL": _decimal_type(_decimals(cast_values["DECIMAL"])),
         "FLOAT": _DOUBLE if cast_values["FLOAT"] else "",
@@ -72,11 +77,41 @@ def wider_casts(bound: BoundStatement, parameters: Parameters) -> dict[Edit, str
 
 def _decimal_type(numbers: list[Decimal]) -> str:
     """Return a type that holds the numbers, or an empty string if DuckDB's default decimal type does."""
-    whole = max([_DEFAULT_WHOLE_DIGITS, *(number.adjusted() + 1 for number in numbers)])
-    scale = max([_DEFAULT_SCALE, *(-int(number.as_tuple().exponent) for number in numbers)])
-    if (whole, scale) == (_DEFAULT_WHOLE_DIGITS, _DEFAULT_SCALE):
+    whole, scale = _digits([_DEFAULT_DECIMAL, *numbers])
+    if (whole, scale) == _digits([_DEFAULT_DECIMAL]):
         return ""
     return f"DECIMAL({whole + scale}, {scale})" if whole + scale <= _MAX_DIGITS else _DOUBLE
+
+
+def _digits(numbers: list[Decimal]) -> tuple[int, int]:
+    """Return how many digits the numbers need before and after the decimal point."""
+    whole = max([0, *(number.adjusted() + 1 for number in numbers)])
+    return whole, max([0, *(-int(number.as_tuple().exponent) for number in numbers)])
+
+
+def _fitted(value: object) -> object:
+    """Return a value whose decimals fit one DECIMAL type or are doubles. DuckDB would round an array, even to zero."""
+    if isinstance(value, list):
+        items = [_fitted(item) for item in value]
+        fits = sum(_digits([item for item in items if isinstance(item, Decimal)])) <= _MAX_DIGITS
+        return items if fits else [float(item) if isinstance(item, Decimal) else item for item in items]
+    if not isinstance(value, Decimal):
+        return value
+    nearest = float(value)
+    if not value.is_finite():
+        return nearest
+    if math.isinf(nearest) or (value and not nearest):
+        raise SqlError(f"the parameter {value:.3e} is out of range for double precision", "Out of Range")
+    if len(value.as_tuple().digits) > _DOUBLE_DIGITS and not nearest.is_integer() and value == Decimal(nearest):
+        # asyncpg sends the float 0.9 with all 53 digits of its binary value.
+        value = Decimal(repr(nearest))
+    return value if sum(_digits([value])) <= _MAX_DIGITS else nearest
+
+
+def _as_digits(value: object) -> object:
+    if isinstance(value, list):
+        return [_as_digits(item) for item in value]
+    return format(value, "f") if isinstance(value, Decimal) else value
 
 
 def _by_name(parameters: Parameters) -> dict[str, object]:

@@ -55,7 +55,7 @@ class StatementRun:
         """Run a statement and send its rows, except for the last message, which is returned."""
         with self._translating_errors():
             bound = self._bind(text, parameters)
-            values = duckdb_values(parameters, bound.query, self._instance, self._client.literal_context)
+            values = duckdb_values(parameters, bound, self._instance, self._client.literal_context)
             batch, names = self._start(bound, values)
         schema = self._with_names(self._reader.schema, names)
         warning = bound.warning()
