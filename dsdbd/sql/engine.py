@@ -109,7 +109,8 @@ class SqlEngine:
             if execution is not None:
                 execution.close()
 
-        stack.enter_context(self._tracked(text, session, cancelled, stop))
+        tracking = stack.enter_context(contextlib.ExitStack())
+        tracking.enter_context(self._tracked(text, session, cancelled, stop))
         lease = await self._pool.acquire((session.user, session.dialect), cancelled)
         reads = Reads(self._reader.rows, session.shards)
         lookup = TableLookup(self._node.metadata.state, session, reads, self._system)
@@ -117,6 +118,7 @@ class SqlEngine:
         self._spools.add(spool)
         conversation = Conversation(lease.worker, lookup, reads)
         execution = Execution(lease, conversation, cancelled, self._threads, spool, self._spools)
+        execution.on_freed = tracking.close
         stack.callback(execution.close)
         return execution
 

@@ -55,6 +55,8 @@ class Execution:
         self._work: asyncio.Future[Any] | None = None
         """The call that is running in a thread. It may outlive the client."""
         self._has_worker = True
+        self.on_freed: Callable[[], None] = lambda: None
+        """Called when the statement frees its slot. The client may still be reading buffered rows."""
         self._failure: DSDBError | None = None
         self._paused_since_s: float | None = None
         self._timer = self._loop.call_later(_CHECK_INTERVAL_S, self._check)
@@ -123,6 +125,7 @@ class Execution:
         self._has_worker = False
         self._timer.cancel()
         self._conversation.cancel()
+        self.on_freed()
         if self._work is not None:
             self._work.add_done_callback(lambda _: self._conversation.close())
             self._lease.discard(self._work)

@@ -36,6 +36,7 @@ def _scalars() -> Signatures:
     table.define("current_schema() name", "current_schema()")
     table.define("current_schemas(bool) name[]", "current_schemas({0})")
     table.define("current_database() name", "current_database()")
+    table.define("current_schemas(bool) text[]", "current_schemas({0})")
     table.define("current_setting(text) text", "current_setting({0})")
     table.define("current_setting(text, bool) text", "current_setting({0}, {1})")
     table.define("set_config(text, text, bool) text", "set_config({0}, {1}, {2})")

@@ -112,6 +112,12 @@ def test_open_cursors_keep_no_other_statement_waiting(node: Daemon, wire: Wire) 
         assert wire.ask(f"MOVE ALL FROM {name}")[0] == (b"C", b"MOVE 199997\0")
 
 
+def test_cursor_with_a_complete_result_is_not_a_running_query(node: Daemon, wire: Wire) -> None:
+    wire.begin(user="ann", database="d")
+    assert letters(wire.ask("BEGIN; DECLARE c CURSOR FOR SELECT a.range FROM range(5) a; FETCH c")) == "CCTDCZ"
+    assert running(node) == 0
+
+
 def test_clients_that_vanish_leave_their_places(node: Daemon) -> None:
     for _ in range(8):
         with Wire(node) as wire:
