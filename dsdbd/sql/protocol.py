@@ -213,9 +213,12 @@ class Channel:
     def send(self, message: Message, payload: Any = b"") -> None:
         """Send a message with an optional buffer."""
         encoded = msgspec.msgpack.encode(message)
-        self._link.sendall(_HEADER.pack(len(encoded), len(payload)) + encoded)
-        if len(payload):
-            self._link.sendall(payload)
+        head = _HEADER.pack(len(encoded), len(payload)) + encoded
+        # One system call, so that the other process is woken once. A signal can interrupt it.
+        sent = self._link.sendmsg([head, payload])
+        for rest in (head[sent:], memoryview(payload)[max(sent - len(head), 0) :]):
+            if rest:
+                self._link.sendall(rest)
 
     def receive(self) -> Frame:
         """Return the next message and its payload."""

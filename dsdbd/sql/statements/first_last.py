@@ -8,7 +8,7 @@ from typing import Any
 
 from dsdbd.sql.answer import SqlError
 from dsdbd.sql.statements.source import Source
-from dsdbd.sql.statements.statement import Edit, Statement, nodes, quoted
+from dsdbd.sql.statements.statement import Edit, Statement, quoted
 from dsdbd.sql.statements.tokens import Kind
 
 ORDERED = {"first": "argmin", "last": "argmax"}
@@ -19,7 +19,7 @@ _ADDED_ORDER = re.compile(r', coalesce\((?:"(?:[^"]|"")*+"\.|[^".,]++\.)?"?time(
 
 def has_unordered_call(statement: Statement) -> bool:
     """Return whether the statement calls ``first`` or ``last`` without an order."""
-    return may_need_order(statement) and any(map(_is_unordered, nodes(statement.tree)))
+    return may_need_order(statement) and any(map(_is_unordered, statement.typed_nodes))
 
 
 def may_need_order(statement: Statement) -> bool:
@@ -34,7 +34,7 @@ def order_by_time(statement: Statement, source: Source, time_columns: Mapping[in
     measurements, ``last(v)`` is unchanged. Raises SqlError if the order is ambiguous.
     """
     edits = []
-    for select in nodes(statement.tree):
+    for select in statement.typed_nodes:
         if select.get("type") != "SELECT_NODE":
             continue
         for call in _own_expressions(select):

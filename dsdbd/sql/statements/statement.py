@@ -38,6 +38,8 @@ class Statement(msgspec.Struct, frozen=True):
     qualified_columns: tuple[TableName, ...]
     """The column references with more than two parts."""
     tree: Any
+    typed_nodes: Sequence[dict[str, Any]]
+    """The expressions, table references and queries of the tree, so that readers need not traverse it again."""
 
 
 def read_statement(tree: object) -> Statement:
@@ -45,19 +47,30 @@ def read_statement(tree: object) -> Statement:
     columns: set[str] = set()
     functions: set[str] = set()
     qualified: list[TableName] = []
-    for node in nodes(tree):
-        match node:
-            case {"class": "COLUMN_REF", "column_names": [*path], "query_location": int(at)}:
-                columns.add(path[-1].lower())
-                if len(path) > 2:
-                    qualified.append(TableName(tuple(path), at))
-            case {"function_name": str(name)}:
-                functions.add(name.lower())
-    tables = tuple(sorted(_tables(tree), key=lambda table: table.start))
-    return Statement(tables, frozenset(columns), frozenset(functions), tuple(qualified), tree)
+    tables: list[TableName] = []
+    typed_nodes = [node for node in nodes(tree) if "type" in node]
+    has_ctes = False
+    for node in typed_nodes:
+        if node["type"] == "COLUMN_REF":
+            path = node["column_names"]
+            columns.add(path[-1].lower())
+            if len(path) > 2:
+                qualified.append(TableName(tuple(path), node["query_location"]))
+        elif "function_name" in node:
+            functions.add(node["function_name"].lower())
+        elif "cte_map" in node:
+            has_ctes = has_ctes or bool(node["cte_map"]["map"])
+        elif node["type"] == "BASE_TABLE":
+            tables.append(TableName(tuple(node["qualified_name"]["path"]), node["query_location"]))
+        elif node.get("show_type") == "SHOW" and not node["query"]:
+            tables.append(TableName((node["table_name"],), node["query_location"], may_be_setting=True))
+    if has_ctes:
+        tables = [*_outside_cte_scopes(tree), *(table for table in tables if table.may_be_setting)]
+    tables.sort(key=lambda table: table.start)
+    return Statement(tuple(tables), frozenset(columns), frozenset(functions), tuple(qualified), tree, typed_nodes)
 
 
-def _tables(tree: object) -> Iterator[TableName]:
+def _outside_cte_scopes(tree: object) -> Iterator[TableName]:
     """Yield the table references that are not in the scope of a common table expression with the same name."""
     left: list[tuple[object, frozenset[tuple[str, ...]]]] = [(tree, frozenset())]
     while left:
@@ -70,8 +83,6 @@ def _tables(tree: object) -> Iterator[TableName]:
             path = tuple(node["qualified_name"]["path"])
             if tuple(map(folded, path)) not in scope:
                 yield TableName(path, node["query_location"])
-        elif node.get("show_type") == "SHOW" and not node.get("query"):
-            yield TableName((node["table_name"],), node["query_location"], may_be_setting=True)
         for cte in node.get("cte_map", {}).get("map", ()):
             left.append((cte["value"], scope))
             scope |= {(folded(cte["key"]),)}

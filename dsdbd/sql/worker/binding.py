@@ -19,7 +19,7 @@ from dsdbd.sql.statements.exact_names import rename_identifiers
 from dsdbd.sql.statements.explain import split_explain
 from dsdbd.sql.statements.first_last import has_unordered_call, may_need_order, order_by_time, restore_name
 from dsdbd.sql.statements.source import Source
-from dsdbd.sql.statements.statement import Edit, Statement, TableName, edited, folded, nodes, quoted
+from dsdbd.sql.statements.statement import Edit, Statement, TableName, edited, folded, quoted
 from dsdbd.sql.tables.dataset import Measurement
 from dsdbd.sql.tables.table import Column, MeasurementTable, columns_of, omitted_columns, renamed_columns
 from dsdbd.sql.worker.advice import table_advice
@@ -173,7 +173,7 @@ class Binder:
         statement, source = self._instance.parse(text), Source(text)
         names = [name for name in statement.tables if len(name.path) > 1 or name.path[0].lower() not in relations]
         wanted = statement.columns
-        if has_unordered_call(statement) and not any(node.get("class") == "STAR" for node in nodes(statement.tree)):
+        if has_unordered_call(statement) and not any(node.get("class") == "STAR" for node in statement.typed_nodes):
             wanted |= {"time_ns"}
         tables: list[BoundTable] = []
         edits: list[Edit] = []

@@ -13,7 +13,7 @@ import duckdb
 
 from dsdbd.sql.answer import SqlError
 from dsdbd.sql.literals.values import TypedText, parse_temporal
-from dsdbd.sql.statements.statement import Edit, nodes
+from dsdbd.sql.statements.statement import Edit
 from dsdbd.sql.worker.parameter_types import NUMBERS, TEMPORAL, base_type, infer_types
 from dsdbd.sql.worker.temporal_literals import is_unusual_temporal
 
@@ -60,7 +60,7 @@ def wider_casts(bound: BoundStatement, parameters: Parameters) -> dict[Edit, str
     values, text = {name.lower(): value for name, value in _by_name(parameters).items()}, bound.written.encode()
     places: dict[str, set[tuple[int, int]]] = {"DECIMAL": set(), "FLOAT": set()}
     cast_values: dict[str, list[object]] = {"DECIMAL": [], "FLOAT": []}
-    for node in (node for node in nodes(bound.statement.tree) if node.get("class") == "CAST"):
+    for node in (node for node in bound.statement.typed_nodes if node.get("class") == "CAST"):
         target = node["type_expr"]
         target = target["children"][0] if target.get("type_name") == "list" else target
         start, length = target["query_location"], target["query_location_length"]

@@ -8,7 +8,7 @@ import duckdb
 import msgspec
 
 from dsdbd.sql.answer import SqlError
-from dsdbd.sql.statements.statement import Statement, nodes, read_statement
+from dsdbd.sql.statements.statement import Statement, read_statement
 from dsdbd.sql.worker.duckdb_errors import sql_error
 
 _QUERY_NODES = frozenset(("SELECT_NODE", "SET_OPERATION_NODE", "RECURSIVE_CTE_NODE", "CTE_NODE"))
@@ -32,9 +32,11 @@ def parse(parser: duckdb.DuckDBPyConnection, text: str) -> Statement:
     if len(tree["statements"]) != 1:
         is_empty = not tree["statements"]
         raise SqlError("there is no statement" if is_empty else "one statement at a time can be run", "Parser")
-    for node in nodes(tree):
-        _check(node)
-    return read_statement(tree)
+    statement = read_statement(tree)
+    for node in statement.typed_nodes:
+        if "class" not in node:  # expressions need no check
+            _check(node)
+    return statement
 
 
 def _reject(parser: duckdb.DuckDBPyConnection, text: str, tree: dict[str, Any]) -> NoReturn:

@@ -10,7 +10,7 @@ import msgspec
 
 from dsdbd.sql.literals.values import TEMPORAL_TYPES, duckdb_text, parse_temporal
 from dsdbd.sql.statements.source import Source
-from dsdbd.sql.statements.statement import Edit, nodes
+from dsdbd.sql.statements.statement import Edit, Statement, read_statement
 from dsdbd.sql.statements.tokens import Kind
 from dsdbd.sql.worker.parameter_types import TEMPORAL, infer_tree_types
 
@@ -42,7 +42,7 @@ def is_unusual_temporal(text: str, context: Context) -> bool:
 
 def literal_edits(bound: BoundStatement, instance: Instance, context: Context) -> dict[Edit, str]:
     """Return the edits of ``bound.written`` that make DuckDB accept its literals, with the text that each replaces."""
-    strings, casts = _strings(bound.statement.tree)
+    strings, casts = _strings(bound.statement)
     unusual = {text for text in set(map(_text, strings)) if not _COMMON_INTERVAL.fullmatch(text)}
     unusual = {text for text in unusual if is_unusual_temporal(text, context)}
     indexes = [index for index, node in enumerate(strings) if _text(node) in unusual]
@@ -70,13 +70,13 @@ def literal_edits(bound: BoundStatement, instance: Instance, context: Context) -
     return edits
 
 
-def _strings(tree: object) -> tuple[list[Any], dict[int, Any]]:
+def _strings(statement: Statement) -> tuple[list[Any], dict[int, Any]]:
     """Return the string constants that DuckDB may cast, and each explicit cast by the ID of its operand.
 
     A string that is a whole column of SELECT or VALUES remains a string, even in a UNION with timestamps.
     """
     strings, casts = [], {}
-    for node in nodes(tree):
+    for node in statement.typed_nodes:
         if node.get("class") == "CAST":
             casts[id(node["child"])] = node
         if "class" in node:
@@ -97,8 +97,8 @@ def _cast_type(cast: Any) -> str:
 def _inferred_types(bound: BoundStatement, instance: Instance, indexes: list[int]) -> dict[int, str]:
     """Return the types of strings without a cast, as in ``time > 'yesterday'``, by treating them as parameters."""
     tree = msgspec.json.decode(msgspec.json.encode(instance.parse(bound.query).tree))
-    strings, _ = _strings(tree)
-    if list(map(_text, strings)) != list(map(_text, _strings(bound.statement.tree)[0])):
+    strings, _ = _strings(read_statement(tree))
+    if list(map(_text, strings)) != list(map(_text, _strings(bound.statement)[0])):
         return {}
     for index in indexes:
         del strings[index]["literal"]
