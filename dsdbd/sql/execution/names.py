@@ -89,5 +89,5 @@ def _in_schema(state: MetaState, database: str, schema: str) -> list[Place]:
         policies = {DEFAULT_SCHEMA: owner.default_rp} | {name: name for name in owner.policies}
         policy = policies.get(stored_name(schema, policies) or "")
         if policy in owner.policies:
-            places.append(Place(database, policy))
+            places.insert(0, Place(database, policy))
     return places

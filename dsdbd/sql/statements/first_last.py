@@ -38,9 +38,11 @@ def order_by_time(statement: Statement, source: Source, time_columns: Mapping[in
         if select.get("type") != "SELECT_NODE":
             continue
         for call in _own_expressions(select):
-            if call.get("type") in _WINDOWS and len(call["arguments"]) == 2:
-                edits += _edits(call, source, "")
-            if call.get("class") != "FUNCTION" or call["function_name"].lower() not in ORDERED:
+            if call.get("type") in _WINDOWS:
+                name = next(source.tokens(call["query_location"]), None)
+                if name is None or name.value.lower() not in ORDERED:
+                    continue  # first_value or last_value
+            elif call.get("class") != "FUNCTION" or call["function_name"].lower() not in ORDERED:
                 continue
             if _is_unordered(call) and time_columns:
                 time = _time_of(select["from_table"], call, source, time_columns)
@@ -58,6 +60,8 @@ def restore_name(name: str) -> str:
 
 
 def _is_unordered(node: Mapping[str, Any]) -> bool:
+    if node.get("type") in _WINDOWS:
+        return len(node["arguments"]) < 2 and not node["orders"] and not node["arg_orders"]
     is_call = node.get("class") == "FUNCTION" and node["function_name"].lower() in ORDERED
     return is_call and len(node["arguments"]) < 2 and not node["order_bys"]["orders"]
 

@@ -40,6 +40,8 @@ class Statement(msgspec.Struct, frozen=True):
     tree: Any
     typed_nodes: Sequence[dict[str, Any]]
     """The expressions, table references and queries of the tree, so that readers need not traverse it again."""
+    cte_lookalikes: tuple[TableName, ...] = ()
+    """The references that match a common table expression only if case is ignored."""
 
 
 def read_statement(tree: object) -> Statement:
@@ -50,6 +52,7 @@ def read_statement(tree: object) -> Statement:
     tables: list[TableName] = []
     typed_nodes = [node for node in nodes(tree) if "type" in node]
     has_ctes = False
+    lookalikes: tuple[TableName, ...] = ()
     for node in typed_nodes:
         if node["type"] == "COLUMN_REF":
             path = node["column_names"]
@@ -65,14 +68,18 @@ def read_statement(tree: object) -> Statement:
         elif node.get("show_type") == "SHOW" and not node["query"]:
             tables.append(TableName((node["table_name"],), node["query_location"], may_be_setting=True))
     if has_ctes:
-        tables = [*_outside_cte_scopes(tree), *(table for table in tables if table.may_be_setting)]
+        references = list(_references(tree))
+        tables = [table for table in tables if table.may_be_setting] + [name for name, cte in references if not cte]
+        lookalikes = tuple(name for name, cte in references if cte and len(cte) == 1 and cte != name.path)
     tables.sort(key=lambda table: table.start)
-    return Statement(tuple(tables), frozenset(columns), frozenset(functions), tuple(qualified), tree, typed_nodes)
+    return Statement(
+        tuple(tables), frozenset(columns), frozenset(functions), tuple(qualified), tree, typed_nodes, lookalikes
+    )
 
 
-def _outside_cte_scopes(tree: object) -> Iterator[TableName]:
-    """Yield the table references that are not in the scope of a common table expression with the same name."""
-    left: list[tuple[object, frozenset[tuple[str, ...]]]] = [(tree, frozenset())]
+def _references(tree: object) -> Iterator[tuple[TableName, tuple[str, ...] | None]]:
+    """Yield each table reference with the name of the common table expression that it matches, if one is in scope."""
+    left: list[tuple[object, dict[tuple[str, ...], tuple[str, ...]]]] = [(tree, {})]
     while left:
         node, scope = left.pop()
         if isinstance(node, list):
@@ -81,15 +88,14 @@ def _outside_cte_scopes(tree: object) -> Iterator[TableName]:
             continue
         if node.get("type") == "BASE_TABLE":
             path = tuple(node["qualified_name"]["path"])
-            if tuple(map(folded, path)) not in scope:
-                yield TableName(path, node["query_location"])
+            yield TableName(path, node["query_location"]), scope.get(tuple(map(folded, path)))
         for cte in node.get("cte_map", {}).get("map", ()):
             left.append((cte["value"], scope))
-            scope |= {(folded(cte["key"]),)}
+            scope = scope | {(folded(cte["key"]),): (cte["key"],)}
         for key, value in node.items():
             if key == "right" and node.get("type") == "RECURSIVE_CTE_NODE":
-                name = folded(node["cte_name"])
-                left.append((value, scope | {(name,), ("recurring", name)}))
+                paths = (node["cte_name"],), ("recurring", node["cte_name"])
+                left.append((value, scope | {tuple(map(folded, one)): one for one in paths}))
             elif key != "cte_map" and isinstance(value, dict | list):
                 left.append((value, scope))
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
 
@@ -96,12 +97,17 @@ def _numbered(columns: Sequence[Column], renamed: Mapping[str, str]) -> tuple[Co
     return tuple(numbered)
 
 
-def renamed_columns(tables: Sequence[Sequence[Column]]) -> dict[str, str]:
-    """Return a new name for each tag or field that collides with another column of its table.
+def renamed_columns(tables: Sequence[Sequence[Column]], *, across_tables: bool) -> dict[str, str]:
+    """Return a new name for each tag or field that collides with another column of its table, or of any table.
 
     The new name is the numbered name, unless that name means a different column in any of the tables.
     """
     collisions = {one.stored_name: one.name for columns in tables for one in columns if one.name != one.stored_name}
+    if across_tables and len(tables) > 1:
+        names = sorted({one.stored_name for columns in tables for one in columns})
+        spellings = Counter(map(folded, names))
+        collisions |= {name: f"{name}_1" for name in names if spellings[folded(name)] > 1 and name not in collisions}
+    collisions.pop("time", None)
     collisions.pop("time_ns", None)
     owners = {(folded(one.name), one.stored_name) for columns in tables for one in columns} if collisions else set()
     new_names: dict[str, str] = {}

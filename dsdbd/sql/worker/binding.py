@@ -8,6 +8,7 @@ import re
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
+import duckdb
 import msgspec
 import pyarrow as pa
 
@@ -20,6 +21,7 @@ from dsdbd.sql.statements.explain import split_explain
 from dsdbd.sql.statements.first_last import has_unordered_call, may_need_order, order_by_time, restore_name
 from dsdbd.sql.statements.source import Source
 from dsdbd.sql.statements.statement import Edit, Statement, TableName, edited, folded, quoted
+from dsdbd.sql.statements.tokens import Kind
 from dsdbd.sql.tables.dataset import Measurement
 from dsdbd.sql.tables.table import Column, MeasurementTable, columns_of, omitted_columns, renamed_columns
 from dsdbd.sql.worker.advice import table_advice
@@ -31,7 +33,7 @@ from dsdbd.sql.worker.parameter_values import wider_casts
 from dsdbd.sql.worker.temporal_literals import literal_edits
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Collection, Iterator, Mapping, Sequence
 
     from dsdbd.sql.postgresql.translation import Translation
     from dsdbd.sql.worker.daemon_link import DaemonLink
@@ -127,13 +129,7 @@ class Binder:
         written, relations = translate_catalog_statement(written, self._client, self._daemon)
         bound = self._bind_tables(explain, written, relations, {}, is_translated=written != query)
         bound, literals = self._with_exact_values(bound, parameters) if translation is None else (bound, {})
-        if new_names := renamed_columns([table.columns for table in bound.tables]):
-            edits, used = rename_identifiers(Source(bound.written), new_names, bound.edits.values())
-            if edits:
-                # If the statement also uses a numbered name itself, both spellings mean the same column.
-                restored = {old: new for old, new in used.items() if new.lower() not in bound.statement.columns}
-                bound = self._bind_tables(explain, edited(bound.written, edits), relations, used, is_translated=True)
-                bound.renamed = restored
+        bound = self._with_exact_names(bound)
         bound.renamed = {**bound.renamed, **literals}
         if may_need_order(bound.statement):
             time_columns = {table.name.start: _precise_time(table.columns) for table in bound.tables}
@@ -155,6 +151,38 @@ class Binder:
         self._found.update(zip(missing, self._daemon.find_tables(missing), strict=True))
         return [self._found[path] for path in paths]
 
+    def _with_exact_names(self, bound: BoundStatement) -> BoundStatement:
+        """Return the statement in which a column name refers to the column with exactly that spelling.
+
+        If the statement is not valid in that form, it relies on ignoring case, as in a UNION of ``temp`` and ``Temp``.
+        Then only the columns within one table are distinguished.
+        """
+        tables = [table.columns for table in bound.tables]
+        within, across = (renamed_columns(tables, across_tables=flag) for flag in (False, True))
+        if across != within:
+            with contextlib.suppress(SqlError, duckdb.BinderException):
+                exact = self._renamed(bound, across, within)
+                if exact is not bound and not bound.relations:
+                    self._instance.parameter_types(exact.query)
+                    return exact
+        return self._renamed(bound, within, within) if within else bound
+
+    def _renamed(
+        self, bound: BoundStatement, new_names: Mapping[str, str], numbered: Collection[str]
+    ) -> BoundStatement:
+        """Apply the new names that the statement uses. ``numbered`` has the names that collide within a table."""
+        edits, used = rename_identifiers(Source(bound.written), new_names, bound.edits.values())
+        # If the statement also uses a numbered name itself, both spellings mean the same column.
+        restored = {old: new for old, new in used.items() if new.lower() not in bound.statement.columns}
+        if any(map(_matches_by_name, bound.statement.typed_nodes)):
+            used |= {name: new_names[name] for name in numbered}
+        if not used:
+            return bound
+        text = edited(bound.written, edits)
+        bound = self._bind_tables(bound.explain, text, bound.relations, used, is_translated=True)
+        bound.renamed = restored
+        return bound
+
     def _with_exact_values(
         self, bound: BoundStatement, parameters: Parameters
     ) -> tuple[BoundStatement, dict[str, str]]:
@@ -172,6 +200,7 @@ class Binder:
     ) -> BoundStatement:
         statement, source = self._instance.parse(text), Source(text)
         names = [name for name in statement.tables if len(name.path) > 1 or name.path[0].lower() not in relations]
+        names += self._exactly_quoted(statement.cte_lookalikes, source)
         wanted = statement.columns
         if has_unordered_call(statement) and not any(node.get("class") == "STAR" for node in statement.typed_nodes):
             wanted |= {"time_ns"}
@@ -202,6 +231,16 @@ class Binder:
             edits={edit.start: edit for edit in edits},
         )
 
+    def _exactly_quoted(self, names: Sequence[TableName], source: Source) -> Iterator[TableName]:
+        """Yield the quoted names for which a measurement has exactly that spelling."""
+        for name in names:
+            token = next(source.tokens(name.start), None)
+            # PostgreSQL folds the unquoted name of a CTE, so a quoted lowercase name is likely to mean the CTE.
+            if token is not None and token.kind is Kind.NAME and name.path[0] != name.path[0].lower():
+                (found,) = self.find([name.path])
+                if found is not None and found.name == name.path[0]:
+                    yield name
+
     def _measurement_view(self, table: BoundTable) -> str:
         daemon, key = self._daemon, (table.measurement, table.columns)
         columns = {f"c{number}": column.name for number, column in enumerate(table.columns)}
@@ -223,6 +262,10 @@ class Binder:
             with contextlib.suppress(RequestFailed):  # the error is certain even if a node is down
                 message += "\n" + table_advice(name.path[-1], table_names(self._daemon))
         return SqlError(message, "Catalog", position)
+
+
+def _matches_by_name(node: Mapping[str, Any]) -> bool:
+    return node.get("setop_type") == "UNION_BY_NAME" or node.get("ref_type") == "NATURAL"
 
 
 def _precise_time(columns: Sequence[Column]) -> str:

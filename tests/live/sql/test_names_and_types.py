@@ -24,6 +24,8 @@ state v=1.5 1
 state v="off" {WEEK_NS * 2}
 state v=true {WEEK_NS * 4}
 state v=9007199254740993i {WEEK_NS * 6}
+up,s=a Temp=7 1
+UP v=10 1
 gaps v=1 0
 gaps v=4 180000000000
 """
@@ -86,6 +88,13 @@ def test_any_name_refers_to_what_is_stored_under_it(node):
             [[2, 1]],
         ),
         ('SELECT"sum"("temp")s FROM"floor"', "s", [[20]]),
+        ('SELECT temp, Temp FROM (SELECT * FROM floor JOIN "up" USING (time))', "temp Temp", [[20, 7]]),
+        ("SELECT Temp FROM (SELECT * FROM floor, up)", "Temp", [[7]]),
+        ("SELECT sum(temp) s FROM (SELECT temp FROM floor UNION ALL SELECT temp FROM up)", "s", [[27]]),
+        ("SELECT count(*) n FROM (FROM air UNION ALL BY NAME FROM floor) WHERE temp_1 = 5 OR Temp > 0", "n", [[2]]),
+        ('WITH up AS (SELECT 7 v) SELECT (FROM Up) a, (SELECT v FROM "UP") b', "a b", [[7, 10]]),
+        ("SELECT DISTINCT last(level) OVER (PARTITION BY s) l FROM tank WHERE s = 'b'", "l", [[9]]),
+        ("SELECT DISTINCT first(level) OVER w f FROM tank WINDOW w AS (ORDER BY level DESC)", "f", [[9]]),
         ("SELECT TEMP FROM FLOOR", "temp", [[20]]),
         ('SELECT "public"."floor"."temp", d.autogen.floor.n FROM floor', "temp n", [[20, 1]]),
         ("SELECT public.floor.temp - week.floor.temp AS d FROM floor, week.floor", "d", [[13]]),

@@ -40,7 +40,7 @@ def places(qualifier, **session):
         (("odd",), ["telegraf.odd"]),
         (("odd", "public"), ["odd.public"]),
         (("ODD", "AUTOGEN"), ["odd.autogen"]),
-        (("odd", "system"), ["odd.", "odd.system"]),
+        (("odd", "system"), ["odd.system", "odd."]),
         (("system",), ["telegraf.", "system.autogen"]),
         (("Plant",), ["Plant.autogen"]),
         (("SECRET",), []),
