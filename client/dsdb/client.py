@@ -6,6 +6,7 @@ import copy
 import datetime
 import json
 import time as clock
+import warnings
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
@@ -128,6 +129,8 @@ class Client:
     def _result(self, path: str, fields: dict[str, str], *, is_repeatable: bool) -> Result:
         answer = self._nodes.ask(form(path, fields, _ARROW, is_repeatable=is_repeatable))
         if answer.status < 300:
+            if answer.warning:
+                warnings.warn(answer.warning, stacklevel=3)
             return Result(answer)
         document = answer.document()
         if answer.status in (401, 403):

@@ -50,6 +50,7 @@ class Answer:
     def __init__(self, url: str, response: http.client.HTTPResponse, on_end: Callable[[bool], None]) -> None:
         self.url = url
         self.status = response.status
+        self.warning = response.headers.get("X-DSDB-Warning", "")
         self._is_last = response.will_close
         self._body: io.BufferedIOBase = response
         self._on_end: Callable[[bool], None] | None = on_end

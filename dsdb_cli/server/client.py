@@ -110,11 +110,14 @@ class Client:
 
     def sql(self, text: str, *, database: str = "", epoch: str | None = None) -> Response:
         """Run a statement in SQL; an error of the server is inside the response. ``epoch`` is as in ``query``."""
-        status, document = self.post_document("/sql", {"q": text, "db": database, "epoch": epoch or ""}, None)
+        body = json.dumps({"q": text, "db": database, "epoch": epoch or ""}).encode()
+        answer = self.open("POST", "/sql", body, {"Content-Type": "application/json"}, None)
+        status, document = self._document(answer)
         if not isinstance(document, Mapping):
             raise BadAnswer(f"{self.endpoint.url} answers /sql with {status}: only newer versions of DSDB know SQL.")
         columns = [column["name"] for column in document.get("columns", ())]
-        results = [Result([Series("", {}, columns, document["rows"])])] if columns else []
+        messages = [("warning", warning)] if (warning := answer.headers.get("X-DSDB-Warning")) else []
+        results = [Result([Series("", {}, columns, document["rows"])], messages)] if columns else []
         return Response(results, document.get("error"))
 
     def write(self, body: bytes, *, database: str, retention_policy: str, precision: str, consistency: str) -> None:

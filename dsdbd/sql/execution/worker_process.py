@@ -26,19 +26,21 @@ if TYPE_CHECKING:
 _PRIVATE_VARIABLES = ("DSDB", "INFLUX", "AWS_", "CREDENTIALS_DIRECTORY", "NOTIFY_SOCKET")
 """Prefixes of the environment variables that may hold settings or credentials."""
 _SOCKET_BUFFER_BYTES = 4 << 20
+_STARTUP_TIMEOUT_S = 60.0
 
 
 class WorkerProcess:
     """Starts the process. Create it on the event loop, because the kernel kills a worker when its parent thread exits.
 
-    ``hidden`` lists the files and directories that the worker must not open. ``on_ready`` is called from a thread.
+    ``hidden`` lists the files and directories that the worker must not open. ``on_start`` is called from a
+    thread with the outcome of the startup.
     """
 
     def __init__(
-        self, setup: protocol.Setup, hidden: Sequence[Path], on_ready: Callable[[protocol.Ready], None]
+        self, setup: protocol.Setup, hidden: Sequence[Path], on_start: Callable[[protocol.Ready], None]
     ) -> None:
         self.setup = setup
-        self._on_ready = on_ready
+        self._on_start = on_start
         self._idle_bytes: int | None = None
         self._link, theirs = socket.socketpair()
         with theirs:
@@ -66,25 +68,27 @@ class WorkerProcess:
     def wait_until_ready(self) -> None:
         """Complete the startup of a new worker. Blocks; raises SqlError."""
         if self._idle_bytes is None:
+            self._link.settimeout(_STARTUP_TIMEOUT_S)
             self.send(self.setup)
             ready, _ = self.receive()
+            self._link.settimeout(None)
             assert isinstance(ready, protocol.Ready), "a worker responds to Setup before it runs anything"
             self._idle_bytes = private_memory_bytes(self._process.pid)
-            self._on_ready(ready)
+            self._on_start(ready)
 
     def send(self, message: protocol.Message, payload: Any = b"") -> None:
         """Send a message. Blocks; raises SqlError if the worker has exited."""
         try:
             self._channel.send(message, payload)
         except OSError as error:
-            raise self._crash() from error
+            raise self._crash(error) from error
 
     def receive(self) -> protocol.Frame:
         """Return the next message. Blocks; raises SqlError if the worker has exited."""
         try:
             return self._channel.receive()
         except (OSError, EOFError, msgspec.MsgspecError) as error:
-            raise self._crash() from error
+            raise self._crash(error) from error
 
     def grown_bytes(self) -> int:
         """Return the memory that the process has allocated since its startup."""
@@ -109,14 +113,18 @@ class WorkerProcess:
         self._link.close()
         shutil.rmtree(self.setup.temp_dir, ignore_errors=True)
 
-    def _crash(self) -> SqlError:
+    def _crash(self, error: Exception) -> SqlError:
         self.kill()
         status = self._process.wait()
         cause = signal.strsignal(-status) if status < 0 else f"exit status {status}"
         if self._idle_bytes is None:
+            advice = "If DSDB has been upgraded, restart the node"
+            cause = f"no response in {_STARTUP_TIMEOUT_S:.0f} s" if isinstance(error, TimeoutError) else cause
+            if self.setup.functions and (isinstance(error, TimeoutError) or status != -signal.SIGKILL):
+                self._on_start(protocol.Ready(f"the worker failed while it loaded the file ({cause})", ""))
+                advice = "Check [sql] functions-file"
             return SqlError(
-                f"the SQL worker process failed to start ({cause}); the daemon's log may have the reason. "
-                "If DSDB has been upgraded, restart the node",
+                f"the SQL worker process failed to start ({cause}); the daemon's log may have the reason. {advice}",
                 "Crash",
             )
         return SqlError(

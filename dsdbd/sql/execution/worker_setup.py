@@ -58,7 +58,13 @@ class WorkerSetups:
         newest = setup.functions[0]
         if not ready.functions_problem:
             self._loaded_functions = newest
-        elif newest not in self._logged:
+            return
+        if newest is self._functions and newest != self._loaded_functions and not newest.problem:
+            # Further workers skip this version, because it may crash them.
+            problem = ready.functions_problem.removeprefix(f"{newest.path}: ")
+            self._functions = FunctionsSource(newest.path, b"", problem)
+            self._logged.add(self._functions)
+        if newest not in self._logged:
             self._logged.add(newest)
             log.error("functions of SQL cannot be read", file=newest.path, reason=ready.functions_problem)
 

@@ -190,3 +190,14 @@ def test_the_daemon_does_not_load_duckdb():
 def test_wide_rows_are_streamed_within_the_memory_limit(node):
     text = "SELECT repeat('x', 5000 + range % 2) FROM range(50000)"
     assert len(ask(node, text, format="arrow", **GUEST).body) > 250_000_000
+
+
+def test_functions_file_that_crashes_the_worker_does_not_disable_sql(node):
+    assert ask(node, "SELECT variable('NIX')", **ADMIN).status == 200
+    (node.root / "functions.py").write_text("import os; os._exit(3)")
+    logged = len(node.log)
+    os.kill(node.process.pid, signal.SIGHUP)
+    wait_until(lambda: "configuration reloaded" in node.log[logged:], "the reload")
+    assert "[sql] functions-file" in ask(node, "SELECT 1", **ADMIN).json["error"]
+    assert ask(node, "SELECT variable('NIX')", **ADMIN).json["rows"] == [["unset"]]
+    assert "exit status 3" in ask(node, "SELECT missing()", **ADMIN).json["error"]

@@ -1,5 +1,9 @@
 """Names that DuckDB would confuse, fields whose type changed, first and last, and gap filling."""
 
+import subprocess
+import sys
+
+import dsdb
 import pytest
 
 from tests.live.daemons import Daemon
@@ -149,6 +153,14 @@ def test_changed_field_loses_no_values(node):
     assert rows == [[1.5, None, None], [None, "off", None], [None, None, True], [2.0**53, None, None]]
     assert '"v::string", "v::boolean"' in ask(node, "SELECT v FROM state", db="d").headers["X-DSDB-Warning"]
     assert "X-DSDB-Warning" not in ask(node, "SELECT * FROM state", db="d").headers
+
+
+def test_clients_show_the_warning(node):
+    with dsdb.connect(node.address, database="d") as client, pytest.warns(UserWarning, match="v::string"):
+        client.sql("SELECT v FROM state").arrow()
+    words = ["-port", str(node.http_port), "-database", "d", "-execute", "sql SELECT v FROM state"]
+    shell = subprocess.run([sys.executable, "-m", "dsdb_cli.main", *words], capture_output=True, text=True)
+    assert "v::string" in shell.stdout + shell.stderr
 
 
 def test_gap_filling(node):
