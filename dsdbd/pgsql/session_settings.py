@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from dsdbd.limits import MAX_SQL_SESSION_BYTES, MAX_SQL_SETTINGS_CHARS
-from dsdbd.pgsql.setting_values import checked_value, is_utf8, schema_names
+from dsdbd.pgsql.setting_values import checked_value, is_ignored, is_utf8, schema_names
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
 from dsdbd.sql.catalog.names import PG_CATALOG, PUBLIC
 from dsdbd.sql.catalog.settings import SETTINGS, canonical_name, milliseconds
@@ -126,7 +126,7 @@ class SessionSettings:
     # --- changing
 
     def set(self, name: str, value: str | None, *, is_local: bool = False) -> bool:
-        """Change a setting, or reset it if ``value`` is None. Return whether DSDB knows it. Raises PgsqlError."""
+        """Change a setting, or reset it if ``value`` is None. Return False if it is ignored. Raises PgsqlError."""
         key, name = name.lower(), canonical_name(name)
         if value is None:
             value = self._initial_value(name)
@@ -136,7 +136,7 @@ class SessionSettings:
             message = f"the settings of a session are limited to {MAX_SQL_SETTINGS_CHARS} characters"
             raise PgsqlError(SqlState.TOO_LARGE, message, "Pass large values as parameters.")
         self._store(name, self._checked(key, value), is_local=is_local)
-        return name in SETTINGS or _WITHOUT_EFFECT.fullmatch(key) is not None
+        return (name in SETTINGS or _WITHOUT_EFFECT.fullmatch(key) is not None) and not is_ignored(key, value)
 
     def reset(self) -> None:
         """Reset every setting to its value at the start of the session."""

@@ -1,7 +1,7 @@
 """Validates and normalizes the values of session settings. Pure.
 
 A setting that changes results in PostgreSQL or DuckDB is either implemented or restricted to the value that describes
-what DSDB does. It is never accepted and then ignored.
+what DSDB does. It is ignored, with a warning, only if that cannot cause a wrong result.
 """
 
 from __future__ import annotations
@@ -18,23 +18,22 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 _FIXED = re.compile(
-    r"block_size|in_hot_standby|integer_datetimes|is_superuser|lc_collate|lc_ctype|max_connections"
+    r"block_size|in_hot_standby|integer_datetimes|is_superuser|lc_collate|lc_ctype"
     r"|max_identifier_length|max_index_keys|server_\w+"
 )
 _DUCKDB_ONLY = re.compile(
     r"calendar|default_collation|(default_)?null_order|default_order|ieee_floating_point_ops|integer_division"
-    r"|old_implicit_casting|order_by_non_integer_literal|preserve_identifier_case|preserve_insertion_order"
-    r"|scalar_subquery_error_on_multiple_rows|schema"
+    r"|preserve_identifier_case|schema"
 )
 """DuckDB settings that would change results."""
 _CUSTOM_NAME = re.compile(r"[^\W\d][\w$]*+(?:\.[^\W\d][\w$]*+)++")
 _SCHEMA = re.compile(r'\s*+(?:"((?:[^"]++|"")*+)"|([^\s,"][^\s,]*+))\s*+(,|\Z)')
-_ISO_OFFSET = re.compile(r"([+-]?)(\d{1,2})(?:\.0+)?")
+_ISO_OFFSET = re.compile(r"([+-]?)(\d{1,2})(?:\.0+|(?<=[+-]\d\d)00)?")
 _POSIX_OFFSET = re.compile(r"(?:<[^>]+>|utc|gmt)?([+-]?)(\d{1,2})(?::00){0,2}", re.IGNORECASE)
 _MAX_ZONE_CHARS = 100
-_MAX_TIMEOUT_MS = 2**31 - 1
 _DATE_ORDERS = {"DMY": "DMY", "EURO": "DMY", "EUROPEAN": "DMY", "MDY": "MDY", "US": "MDY", "YMD": "YMD"}
 _TRUE, _FALSE = ("on", "true", "yes", "1", "t", "y"), ("off", "false", "no", "0", "f", "n")
+_APPLIED_VALUES = {"extra_float_digits": ("1", "2", "3"), "max_connections": (), "quote_all_identifiers": _FALSE}
 
 
 def checked_value(key: str, value: str) -> str:
@@ -56,6 +55,11 @@ def checked_value(key: str, value: str) -> str:
         message = f'invalid value for parameter "{canonical_name(key)}": "{value}"'
         raise PgsqlError(SqlState.BAD_PARAMETER, message, hint)
     return checked
+
+
+def is_ignored(key: str, value: str) -> bool:
+    """Return whether DSDB accepts this value of a PostgreSQL setting, but continues to behave as with the default."""
+    return key in _APPLIED_VALUES and value.lower() not in _APPLIED_VALUES[key]
 
 
 def schema_names(value: str) -> list[str] | None:
@@ -104,7 +108,7 @@ def _zones() -> dict[str, str]:
 def _timeout(value: str) -> str | None:
     """Return a duration in the largest unit that divides it."""
     total_ms = milliseconds(value)
-    if total_ms is None or total_ms > _MAX_TIMEOUT_MS:
+    if total_ms is None:
         return None
     unit = next(unit for unit in ("d", "h", "min", "s", "ms") if total_ms % TIME_UNITS_MS[unit] == 0)
     return f"{total_ms // TIME_UNITS_MS[unit]:.0f}{unit}" if total_ms else "0"
@@ -131,12 +135,11 @@ _CHECKS: dict[str, tuple[Callable[[str], str | None], str]] = {
     "client_encoding": (lambda value: "UTF8" if is_utf8(value) else None, "DSDB supports only UTF8."),
     "datestyle": (_date_style, "DSDB writes dates only in ISO 8601 format."),
     "dsdb.dialect": _one_of("duckdb", "postgresql"),
-    "extra_float_digits": _one_of("1", "2", "3"),
     "intervalstyle": _one_of("postgres"),
     "lc_monetary": _C_LOCALES,
     "lc_numeric": _C_LOCALES,
     "lc_time": _C_LOCALES,
-    "quote_all_identifiers": _one_of("off"),
+    "preserve_insertion_order": _one_of("off"),
     "search_path": (
         lambda value: None if schema_names(value) is None else value,
         "Separate the schema names with commas, and quote names that contain spaces.",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -88,6 +89,7 @@ class StatementRunner:
         self._row_memory = row_memory
         self.settings = settings
         self.transaction = IDLE
+        self._transaction_start_us = 0
         self.is_implicit_block = False
         """Whether the current message has several statements, which form a transaction block without BEGIN."""
         self.portals: Shelf[Portal] = Shelf("portal", SqlState.UNKNOWN_CURSOR, SqlState.EXISTING_CURSOR)
@@ -116,6 +118,7 @@ class StatementRunner:
         self.is_implicit_block = False
         if self.transaction == IDLE:
             self.settings.commit()
+            self._transaction_start_us = 0
         for name, value in self.settings.take_reports().items():
             self._notify(server.setting(name, value))
 
@@ -156,6 +159,7 @@ class StatementRunner:
         assert portal.command is not None, "an empty statement does not run"
         self.verify(portal.command)
         if portal.outcome is None:
+            self._transaction_start_us = self._transaction_start_us or time.time_ns() // 1000
             portal.outcome = await self._run(portal.command, portal)
         return portal.outcome
 
@@ -201,14 +205,19 @@ class StatementRunner:
 
     def add_portal(self, name: str, portal: Portal, size_bytes: int) -> None:
         """Store a portal with the current settings. Raises PgsqlError."""
-        portal.settings = self.settings.for_statement()
+        portal.settings = self._session_fields()
         size_bytes += sum(len(name) + len(value) for name, value in portal.settings["settings"].items())
         self.portals.put(name, portal, size_bytes)
+
+    def _session_fields(self) -> dict[str, Any]:
+        """Return the fields of ``SqlSession`` that depend on the settings and the transaction."""
+        is_block = self.transaction != IDLE or self.is_implicit_block
+        return self.settings.for_statement() | {"transaction_start_us": self._transaction_start_us if is_block else 0}
 
     async def _ask(self, question: Question, portal: Portal) -> RowStream:
         access = await self._access()
         session = msgspec.structs.replace(
-            access.session, parameter_types=portal.declared, **(portal.settings or self.settings.for_statement())
+            access.session, parameter_types=portal.declared, **(portal.settings or self._session_fields())
         )
         try:
             answer = await self._questions.run(question.text, session, portal.parameters)
@@ -252,6 +261,7 @@ class StatementRunner:
                 else:
                     self.settings.commit()
                 self.transaction = OPEN if begins and self.transaction != IDLE else IDLE
+                self._transaction_start_us = 0 if self.transaction == IDLE else time.time_ns() // 1000
                 await self.close_portals()
                 return tag
             case commands.Savepoint(tag, name):

@@ -61,6 +61,8 @@ class SqlSession(msgspec.Struct, frozen=True, kw_only=True):
     settings: Mapping[str, str] = {}
     parameter_types: tuple[str, ...] = ()
     """The PostgreSQL type that the client declared for each parameter of the statement, or an empty string."""
+    transaction_start_us: int = 0
+    """The start of the transaction block, which is ``now()`` in the postgresql dialect; 0 outside of a block."""
 
 
 class Description(msgspec.Struct, frozen=True):

@@ -91,7 +91,13 @@ class SqlEngine:
             session_view(session, (), "") if owner is None else session_view(session, owner.policies, owner.default_rp)
         )
         return protocol.Client(
-            session.database, session.user, session.time_zone, session.dialect, view, session.parameter_types
+            session.database,
+            session.user,
+            session.time_zone,
+            session.dialect,
+            view,
+            session.parameter_types,
+            session.transaction_start_us,
         )
 
     async def _begin(self, text: str, session: SqlSession, stack: contextlib.ExitStack) -> Execution:

@@ -73,11 +73,12 @@ class Client(msgspec.Struct, frozen=True):
     dialect: Dialect
     view: SessionView
     parameter_types: tuple[str, ...] = ()
+    transaction_start_us: int = 0
 
     @property
     def literal_context(self) -> Context:
         """The settings on which the values of dates and times depend."""
-        return Context(self.time_zone, self.view.settings["DateStyle"])
+        return Context(self.time_zone, self.view.settings["DateStyle"], self.transaction_start_us)
 
 
 class Run(_Message, frozen=True):

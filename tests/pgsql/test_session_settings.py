@@ -41,6 +41,8 @@ def test_changes_are_undone() -> None:
         ("timezone", "europe/berlin", "Europe/Berlin"),
         ("TimeZone", "GMT-02:00", "Etc/GMT-2"),
         ("timezone", "5", "Etc/GMT-5"),
+        ("timezone", "+0200", "Etc/GMT-2"),
+        ("statement_timeout", "100d", "100d"),
         ("timezone", "<-03>3", "Etc/GMT+3"),
         ("statement_timeout", "120000", "2min"),
         ("timezone", "+02:00", "Etc/GMT+2"),
@@ -65,7 +67,7 @@ def test_values_are_shown_as_postgresql_shows_them(name: str, value: str, shown:
         ("server_version", "9"),
         ("search_path", "a b"),
         ("search_path", "a,"),
-        ("extra_float_digits", "0"),
+        ("array_nulls", "off"),
         ("transform_null_equals", "on"),
         ("integer_division", "true"),
         ("role", "admin"),
@@ -85,8 +87,22 @@ def test_date_style_keeps_its_field_order() -> None:
     assert settings.get("DateStyle") == "ISO, DMY"
 
 
-def test_settings_of_duckdb_have_no_effect() -> None:
-    assert not SessionSettings({}, "", is_admin=True).set("threads", "1")
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        ("threads", "1"),
+        ("extra_float_digits", "0"),
+        ("extra_float_digits", "-15"),
+        ("quote_all_identifiers", "on"),
+        ("max_connections", "5"),
+        ("preserve_insertion_order", "off"),
+        ("old_implicit_casting", "true"),
+    ],
+)
+def test_harmless_settings_are_accepted_and_reported_as_ignored(name: str, value: str) -> None:
+    settings = SessionSettings({name: value}, "", is_admin=True)
+    assert not settings.set(name, value)
+    assert settings.get(name) == value
 
 
 def test_a_connection_overrides_the_configured_dialect() -> None:

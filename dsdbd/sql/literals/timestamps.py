@@ -46,11 +46,13 @@ class Context(msgspec.Struct, frozen=True):
     Attributes:
         time_zone: The zone of timestamps that do not specify one.
         date_style: The ``DateStyle`` setting, which decides whether ``01/02/2026`` is in January or in February.
+        transaction_start_us: The start of the session's transaction block, or 0.
 
     """
 
     time_zone: str = "UTC"
     date_style: str = "ISO, MDY"
+    transaction_start_us: int = 0
 
 
 def parse_timestamp(text: str, context: Context, *, with_zone: bool) -> int:

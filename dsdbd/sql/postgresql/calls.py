@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 
 from dsdbd.sql.catalog.functions import FUNCTIONS as CATALOG_FUNCTIONS
 from dsdbd.sql.postgresql import aggregates, casts, strings
-from dsdbd.sql.postgresql.datetimes import define_datetimes
+from dsdbd.sql.postgresql.datetimes import define_datetimes, series
 from dsdbd.sql.postgresql.environment import CatalogStatement
 from dsdbd.sql.postgresql.errors import bad_argument, fail, invalid, unsupported
 from dsdbd.sql.postgresql.numbers import define_numbers
 from dsdbd.sql.postgresql.parser import Node, names
 from dsdbd.sql.postgresql.signatures import Signatures, rejected
-from dsdbd.sql.postgresql.types import INT8, INTERVAL, MOMENTS, NAMES, Expr, Type, from_duckdb, identifier
+from dsdbd.sql.postgresql.types import INT8, INTERVAL, MOMENTS, NAMES, Expr, Type, from_duckdb, identifier, repeatable
 
 if TYPE_CHECKING:
     from dsdbd.sql.postgresql.expressions import Expressions
@@ -36,7 +36,6 @@ def _scalars() -> Signatures:
     table.define("current_schema() name", "current_schema()")
     table.define("current_schemas(bool) name[]", "current_schemas({0})")
     table.define("current_database() name", "current_database()")
-    table.define("current_schemas(bool) text[]", "current_schemas({0})")
     table.define("current_setting(text) text", "current_setting({0})")
     table.define("current_setting(text, bool) text", "current_setting({0}, {1})")
     table.define("set_config(text, text, bool) text", "set_config({0}, {1}, {2})")
@@ -53,8 +52,7 @@ def _sets() -> Signatures:
     step = f"CASE WHEN {{2}} = 0 THEN {fail(zero_step, 'BIGINT')} ELSE {{2}} END"
     table.define("generate_series(T, T) T[]", "generate_series({0}, {1})", ("int4", "int8"))
     table.define("generate_series(T, T, T) T[]", f"generate_series({{0}}, {{1}}, {step})", ("int4", "int8"))
-    step = f"CASE WHEN {{2}} = to_days(0) THEN {fail(zero_step, 'INTERVAL')} ELSE {{2}} END"
-    table.define("generate_series(T, T, interval) T[]", f"generate_series({{0}}, {{1}}, {step})", MOMENTS[1:])
+    table.define("generate_series(T, T, interval)", series, MOMENTS[1:])
     numeric = rejected("generate_series() of numeric values", "Generate integers and scale them.")
     table.define("generate_series(numeric, numeric)", numeric)
     table.define("generate_series(numeric, numeric, numeric)", numeric)
@@ -147,7 +145,11 @@ def _aggregate(expressions: Expressions, name: str, fields: Node) -> Expr:
         columns = expressions.scope.columns
         arguments += [time.expr] if (time := columns.find("time_ns") or columns.find("time")) else []
     ordered = expressions.translate_all([sort["node"] for sort in sorts])
-    condition = f" FILTER (WHERE {expressions.condition(fields['agg_filter'])})" if "agg_filter" in fields else ""
+    condition = ""
+    if "agg_filter" in fields:
+        test = expressions.condition(fields["agg_filter"])
+        condition, ordered = f" FILTER (WHERE {test})", [_guarded(one, test) for one in ordered]
+        arguments = arguments if fields.get("agg_within_group") else [_guarded(one, test) for one in arguments]
     expressions.scope.aggregate_depth -= not over
     call = aggregates.Call(fields.get("agg_distinct", False), "", condition + over)
     if fields.get("agg_within_group"):
@@ -156,11 +158,25 @@ def _aggregate(expressions: Expressions, name: str, fields: Node) -> Expr:
         return aggregates.ordered_set(name, arguments, ordered[0], call, is_descending="DESC" in direction(sorts[0]))
     if name in aggregates.WINDOW_FUNCTIONS:
         return aggregates.window_function(name, arguments, call)
-    if name in ("array_agg", "string_agg") and not (sorts or over) and expressions.environment.has_sorted_query:
-        # With several threads, DuckDB does not aggregate the rows in the order of the subquery.
-        raise unsupported(f"{name}() that relies on a sorted subquery", f"Write ORDER BY inside {name}().")
-    order = order_by([sort_term(expr) + direction(sort) for expr, sort in zip(ordered, sorts, strict=True)])
-    return aggregates.aggregate(name, arguments, aggregates.Call(call.is_distinct, order, call.suffix))
+    terms = [sort_term(expr) + direction(sort) for expr, sort in zip(ordered, sorts, strict=True)]
+    if name in ("array_agg", "string_agg") and not (sorts or over):
+        if call.is_distinct:  # PostgreSQL sorts the values to find the duplicates
+            terms = [sort_term(repeatable(one)) for one in arguments[:1] if one.literal is None]
+        elif expressions.environment.has_sorted_query:
+            # With several threads, DuckDB does not aggregate the rows in the order of the subquery.
+            raise unsupported(f"{name}() that relies on a sorted subquery", f"Write ORDER BY inside {name}().")
+    return aggregates.aggregate(name, arguments, aggregates.Call(call.is_distinct, order_by(terms), call.suffix))
+
+
+def _guarded(argument: Expr, condition: Expr) -> Expr:
+    """Return an argument that cannot fail in the rows that FILTER excludes, for which DuckDB also evaluates it."""
+    if '"#t' not in argument.sql or "(" not in argument.sql or condition.is_volatile:
+        return argument
+    sql, as_double, as_digits = (
+        form and f"CASE WHEN {condition} THEN {form} END"
+        for form in (argument.sql, argument.as_double, argument.as_digits)
+    )
+    return Expr(sql, argument.type, as_double=as_double, as_digits=as_digits)
 
 
 def sort_term(expr: Expr) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import UTC, datetime, timedelta
 
 from dsdbd.sql.answer import SqlError
 from dsdbd.sql.literals.arrays import array_items
@@ -27,12 +28,7 @@ from dsdbd.sql.postgresql.types import (
 )
 
 _MAX_FIXED_DIGITS = 28
-_RELATIVE = {
-    "now": Expr("now()", Type("timestamptz")),
-    "today": Expr("current_date", Type("date")),
-    "tomorrow": Expr("(current_date + 1)", Type("date")),
-    "yesterday": Expr("(current_date - 1)", Type("date")),
-}
+_RELATIVE = {"now": 0, "today": 0, "tomorrow": 1, "yesterday": -1}
 _PLAIN_CASTS = {
     *((source, target) for source in (*INTEGERS, *FLOATS) for target in (*INTEGERS, "float8")),
     *((source, "float4") for source in INTEGERS),
@@ -48,6 +44,19 @@ def string(value: str) -> Expr:
     return Expr(quote(value), TEXT, value)
 
 
+def now() -> Expr:
+    """Return the start of the transaction."""
+    start_us = values.CONTEXT.get().transaction_start_us
+    start = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=start_us)
+    return Expr(f"CAST('{start}' AS TIMESTAMPTZ)" if start_us else "now()", Type("timestamptz"))
+
+
+def today(days_later: int = 0) -> Expr:
+    """Return the date on which the transaction started, or a date relative to it."""
+    date = f"CAST({now()} AS DATE)" if values.CONTEXT.get().transaction_start_us else "current_date"
+    return Expr(f"({date} + {days_later})" if days_later else date, Type("date"))
+
+
 def constant(text: str, target: Type) -> Expr:
     """Return the constant that PostgreSQL reads from a string."""
     if target.is_array:
@@ -60,8 +69,8 @@ def constant(text: str, target: Type) -> Expr:
         return array([NULL if item is None else constant(item, target.element) for item in items], target.element)
     if target.name in (*STRINGS, "unknown"):
         return Expr(quote(text), target, text)
-    if target.name in MOMENTS and (moment := _RELATIVE.get(text.strip().lower())):
-        return cast(moment, target)
+    if target.name in MOMENTS and (word := text.strip().lower()) in _RELATIVE:
+        return cast(now() if word == "now" else today(_RELATIVE[word]), target)
     value = values.canonical(target.name, text)
     if target.name == "numeric":
         scale = len(value.partition(".")[2])

@@ -7,7 +7,7 @@ from functools import partial
 
 from dsdbd.sql.literals.intervals import DAY_US, UNITS, Interval, parse_interval
 from dsdbd.sql.postgresql import values
-from dsdbd.sql.postgresql.casts import cast, constant, exportable, represent, string
+from dsdbd.sql.postgresql.casts import cast, constant, exportable, now, represent, string, today
 from dsdbd.sql.postgresql.errors import bad_argument, fail, unsupported
 from dsdbd.sql.postgresql.numbers import compute
 from dsdbd.sql.postgresql.signatures import Signatures, literal
@@ -40,7 +40,8 @@ def define_datetimes(table: Signatures) -> None:
     """Add the signatures of this module to a table."""
     _define_operators(table)
     define = table.define
-    define("now transaction_timestamp statement_timestamp() timestamptz", "now()")
+    define("now transaction_timestamp()", now)
+    define("statement_timestamp clock_timestamp() timestamptz", "now()")
     define("date_trunc(text, T)", _truncate, (*_TIMESTAMPS, "interval"))
     define("date_trunc(text, timestamptz, text)", _truncate_in_zone)
     define("extract(text, T)", _extract, _FIELDS)
@@ -54,7 +55,7 @@ def define_datetimes(table: Signatures) -> None:
     define("time_bucket(interval, timestamptz, text)", _time_bucket)
     define("age(T, T) interval", "age(CAST({0} AS TIMESTAMP), CAST({1} AS TIMESTAMP))", ("timestamp",))
     define("age(timestamptz, timestamptz) interval", _AGE)
-    define("age(T) interval", "age(CAST(current_date AS TIMESTAMP), CAST({0} AS TIMESTAMP))", _TIMESTAMPS)
+    define("age(T)", _age_today, _TIMESTAMPS)
     define("isfinite(T) bool", "isfinite({0})", MOMENTS)
     for name in ("justify_hours", "justify_days", "justify_interval"):
         define(f"{name}(interval)", partial(_computed, name))
@@ -87,6 +88,10 @@ _AGE = (
 )
 
 
+def _age_today(moment: Expr) -> Expr:
+    return Expr(f"age(CAST({today()} AS TIMESTAMP), CAST({moment} AS TIMESTAMP))", INTERVAL)
+
+
 def _define_operators(table: Signatures) -> None:
     define = table.define
     for operator in "+-":
@@ -112,6 +117,13 @@ def _define_operators(table: Signatures) -> None:
 def _shift(operator: str, moment: Expr, interval: Expr) -> Expr:
     """Add or subtract months, then days, then the time. DuckDB reverses this order for negative intervals."""
     moment = cast(moment, Type("timestamp")) if moment.type.name == "date" else moment
+    is_zoned = moment.type.name == "timestamptz" and values.CONTEXT.get().time_zone != "UTC"
+    if interval.literal is None and is_zoned:
+        for unit, amount in (("months", _MONTHS), ("days", "date_part('day', {0})")):
+            shifted = _in_local_time("{1}", f"{operator} to_{unit}(CAST({amount} AS BIGINT))")
+            template = f"CASE WHEN {amount} = 0 THEN {{1}} ELSE {shifted} END"
+            moment = Expr(render(template, repeatable(interval), moment), moment.type)
+        return Expr(render(f"({{1}} {operator} to_microseconds({_CLOCK_US}))", interval, moment), moment.type)
     if interval.literal is None:
         amounts = {"months": _MONTHS, "days": "date_part('day', {0})", "microseconds": _CLOCK_US}
         parts = [f"to_{unit}(CAST({amount} AS BIGINT))" for unit, amount in amounts.items()]
@@ -120,8 +132,32 @@ def _shift(operator: str, moment: Expr, interval: Expr) -> Expr:
     for part in (Interval(months=months), Interval(days=days), Interval(microseconds=time_us)):
         if any(part):
             operand = _distinguished(constant(values.interval_literal(part), INTERVAL), moment)
-            moment = Expr(f"({moment} {operator} {operand})", moment.type)
+            if is_zoned and not part.microseconds:
+                moment = Expr(_in_local_time(moment.sql, f"{operator} {operand}"), moment.type)
+            else:
+                moment = Expr(f"({moment} {operator} {operand})", moment.type)
     return moment
+
+
+def _in_local_time(moment: str, change: str = "") -> str:
+    """Change the local time of a timestamptz. In an hour that occurs twice, the result is the second occurrence."""
+    return f"CAST(CAST({moment} AS TIMESTAMP) {change} AS TIMESTAMPTZ)"
+
+
+def series(start: Expr, stop: Expr, step: Expr) -> Expr:
+    """Return the rows of ``generate_series`` of timestamps as an array."""
+    failure = fail(bad_argument("step size cannot equal zero"), "INTERVAL")
+    template = f"generate_series({{0}}, {{1}}, CASE WHEN {{2}} = to_days(0) THEN {failure} ELSE {{2}} END)"
+    has_clock = step.literal is not None and parse_interval(step.literal).microseconds
+    if start.type.name != "timestamptz" or values.CONTEXT.get().time_zone == "UTC" or has_clock:
+        return Expr(render(template, start, stop, step), start.type.array)
+    # In an hour that occurs twice, DuckDB's steps of days keep the UTC offset. A lambda cannot contain a subquery.
+    first, last, stride = (f"struct_extract(series, 'a{index}')" for index in range(3))
+    moved = f"CASE WHEN place = 1 OR {_CLOCK_US.format(stride)} <> 0 THEN moment ELSE {_in_local_time('moment')} END"
+    rows = f"list_transform({template.format(first, last, stride)}, lambda moment, place: {moved})"
+    rows = f"list_filter({rows}, lambda moment: moment <= greatest({first}, {last}))"
+    arguments = f"struct_pack(a0 := {start}, a1 := {stop}, a2 := {step})"
+    return Expr(f"list_transform([{arguments}], lambda series: {rows})[1]", start.type.array)
 
 
 def _distinguished(interval: Expr, moment: Expr) -> str:

@@ -31,11 +31,8 @@ from dsdbd.sql.postgresql.types import (
 
 _MAX_PARAMETERS = 65_535
 _INTERVAL_FIELDS = {2: "month", 4: "year", 8: "day", 1024: "hour", 2048: "minute", 4096: "second"}
+_CLOCK_TYPES = {"CURRENT_TIMESTAMP": "timestamptz", "LOCALTIMESTAMP": "timestamp", "LOCALTIME": "time"}
 _SESSION_VALUES = {
-    "CURRENT_DATE": Expr("current_date", Type("date")),
-    "CURRENT_TIMESTAMP": Expr("now()", Type("timestamptz")),
-    "LOCALTIMESTAMP": Expr("CAST(now() AS TIMESTAMP)", Type("timestamp")),
-    "LOCALTIME": Expr("CAST(CAST(now() AS TIMESTAMP) AS TIME)", Type("time")),
     "CURRENT_SCHEMA": Expr("current_schema()", Type("name")),
     "CURRENT_CATALOG": Expr("current_database()", Type("name")),
     **dict.fromkeys(("CURRENT_USER", "CURRENT_ROLE", "SESSION_USER", "USER"), Expr("current_user", Type("name"))),
@@ -165,7 +162,10 @@ class Expressions:
 
     def _session_value(self, fields: Node) -> Expr:
         name = fields["op"].removeprefix("SVFOP_")
-        expr = _SESSION_VALUES.get(name.removesuffix("_N"))
+        if name == "CURRENT_DATE":
+            return casts.today()
+        clock = _CLOCK_TYPES.get(name.removesuffix("_N"))
+        expr = casts.cast(casts.now(), Type(clock)) if clock else _SESSION_VALUES.get(name)
         if expr is None:
             raise unsupported(name.removesuffix("_N"))
         return casts.with_modifiers(expr, [fields.get("typmod", 0)]) if name.endswith("_N") else expr

@@ -88,8 +88,8 @@ def _translate(select: Node, environment: Environment, parameter_types: Sequence
             raise
         if others:
             raise unsupported(f"{error} in a statement that also reads the table {others[0]}") from None
-        if not catalogs and _has_imprecise_cast(select):
-            raise unsupported(f"{error} in a statement that also casts to numeric or float") from None
+        if not catalogs and _needs_translation(select):
+            raise unsupported(f"{error} in a statement with JSON, numeric or floating-point values") from None
         return None
     numbers = range(1, max(environment.parameters, default=0) + 1)
     parameters = [environment.parameters.get(number, Parameter(number)).type for number in numbers]
@@ -119,7 +119,9 @@ def _tables(select: Node) -> tuple[list[str], list[str]]:
     return catalogs, [path[-1] for path in paths if path not in defined and not is_catalog_relation(path)]
 
 
-def _has_imprecise_cast(select: Node) -> bool:
-    """Return whether DuckDB would lose digits in a cast of the untranslated statement."""
+def _needs_translation(select: Node) -> bool:
+    """Return whether DuckDB would lose digits in the untranslated statement, or format JSON differently."""
+    if any("fval" in node or "json_build_object" in names(node.get("funcname", ())) for node in nodes(select)):
+        return True
     types = (node["typeName"] for node in nodes(select) if "typeName" in node)
     return any(names(kind["names"])[-1] in ("numeric", "float8") and "typmods" not in kind for kind in types)

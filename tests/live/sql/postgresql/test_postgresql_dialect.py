@@ -132,6 +132,16 @@ def test_errors_name_the_construct_and_the_other_dialect(servers: Servers) -> No
     assert result_of(servers.dsdb, "SELECT 1" + "+1" * 100_000).sqlstate == "54001"
 
 
+def test_now_is_the_start_of_the_transaction(servers: Servers) -> None:
+    statement = "SELECT now(), current_timestamp, 'now'::timestamptz, localtimestamp, localtime, current_date"
+    with servers.dsdb.transaction():
+        first = servers.dsdb.execute(statement).fetchall()
+        assert servers.dsdb.execute(statement).fetchall() == first
+        assert servers.dsdb.execute("SELECT statement_timestamp() > now()").fetchall() == [(True,)]
+    with servers.dsdb.transaction():
+        assert servers.dsdb.execute(statement).fetchall() > first
+
+
 def test_connection_can_switch_to_duckdb(servers: Servers) -> None:
     statement = "SELECT 7 / 2, (SELECT max(n) FROM (SELECT n FROM cpu ORDER BY n DESC LIMIT 1) t)"
     with servers.dsdb.transaction():
