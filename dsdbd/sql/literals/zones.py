@@ -28,6 +28,12 @@ def literal_offset_s(zone: str, local: datetime) -> int:
     return zone_offset_s(meaning, local)
 
 
+def abbreviation_offset_s(name: str) -> int | None:
+    """Return the UTC offset of an abbreviation such as ``CET``, or None if it is unknown or its offset has changed."""
+    meaning = _abbreviations().get(name.lower())
+    return None if meaning is None or "/" in meaning else _fixed_offset_s(meaning)
+
+
 def zone_offset_s(name: str, local: datetime) -> int:
     """Return the UTC offset of a local time in a named zone.
 

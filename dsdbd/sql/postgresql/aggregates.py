@@ -162,16 +162,22 @@ def ordered_set(name: str, arguments: Sequence[Expr], value: Expr, call: Call, *
         return Expr(f"list_mode({ordered})", value.type)
     if name not in ("percentile_cont", "percentile_disc") or len(arguments) != 1:
         raise _no_overload(name, arguments)
-    if name == "percentile_cont" and value.type != FLOAT8:
+    if name == "percentile_cont" and value.type not in (FLOAT8, INTERVAL):
         raise _no_overload(name, [value])
-    fractions = arguments[0].items
-    picks = [_percentile(name, casts.cast(one, FLOAT8)) for one in (arguments if fractions is None else fractions)]
-    result = picks[0] if fractions is None else f"CASE WHEN list_count(sorted) > 0 THEN [{', '.join(picks)}] END"
-    sql = f"list_transform([{ordered}], lambda sorted: {result})[1]"
-    return Expr(sql, value.type if fractions is None else value.type.array)
+    (fractions,) = arguments
+    if not fractions.type.is_array:
+        result = _percentile(name, casts.cast(fractions, FLOAT8), value.type)
+        return Expr(f"list_transform([{ordered}], lambda sorted: {result})[1]", value.type)
+    if fractions.items is None:
+        pick = _percentile(name, Expr("fraction", FLOAT8), value.type)
+        picks = f"list_transform({casts.cast(fractions, FLOAT8.array)}, lambda fraction: {pick})"
+    else:
+        picks = f"[{', '.join(_percentile(name, casts.cast(one, FLOAT8), value.type) for one in fractions.items)}]"
+    result = f"CASE WHEN list_count(sorted) > 0 THEN {picks} END"
+    return Expr(f"list_transform([{ordered}], lambda sorted: {result})[1]", value.type.array)
 
 
-def _percentile(name: str, fraction: Expr) -> str:
+def _percentile(name: str, fraction: Expr, kind: Type) -> str:
     """Return PostgreSQL's formula for a percentile of the list ``sorted``, whose NULLs are at its end."""
     if fraction.literal is not None and not 0 <= float(fraction.literal) <= 1:
         raise bad_argument(f"percentile value {fraction.literal} is not between 0 and 1")
@@ -179,6 +185,9 @@ def _percentile(name: str, fraction: Expr) -> str:
         return render("sorted[CAST(ceil({0} * list_count(sorted)) AS BIGINT) + CAST({0} = 0 AS INTEGER)]", fraction)
     position = f"({fraction} * (list_count(sorted) - 1))"
     low, high = (f"sorted[CAST({function}({position}) AS BIGINT) + 1]" for function in ("floor", "ceil"))
+    if kind == INTERVAL:
+        distance = casts.exportable(Expr(f"({high} - {low})", INTERVAL))
+        return f"({low} + postgres_interval('*', {distance}, {position} - floor({position})))"
     return f"({low} + ({position} - floor({position})) * ({high} - {low}))"
 
 

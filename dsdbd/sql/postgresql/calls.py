@@ -12,8 +12,20 @@ from dsdbd.sql.postgresql.environment import CatalogStatement
 from dsdbd.sql.postgresql.errors import bad_argument, fail, invalid, unsupported
 from dsdbd.sql.postgresql.numbers import define_numbers
 from dsdbd.sql.postgresql.parser import Node, names
-from dsdbd.sql.postgresql.signatures import Signatures, rejected
-from dsdbd.sql.postgresql.types import INT8, INTERVAL, MOMENTS, NAMES, Expr, Type, from_duckdb, identifier, repeatable
+from dsdbd.sql.postgresql.signatures import Signatures
+from dsdbd.sql.postgresql.types import (
+    INT8,
+    INTERVAL,
+    MOMENTS,
+    NAMES,
+    NUMERIC,
+    TEXT,
+    Expr,
+    Type,
+    from_duckdb,
+    identifier,
+    repeatable,
+)
 
 if TYPE_CHECKING:
     from dsdbd.sql.postgresql.expressions import Expressions
@@ -45,6 +57,11 @@ def _scalars() -> Signatures:
     return table
 
 
+def _numeric_series(*arguments: Expr) -> Expr:
+    listed = ", ".join(one.sql if one.type == TEXT else casts.digits(one) for one in arguments)
+    return Expr(f"postgres_numeric_series({listed})", NUMERIC.array)
+
+
 def _sets() -> Signatures:
     """Return the set-returning functions, as functions that return an array."""
     table = Signatures()
@@ -53,9 +70,8 @@ def _sets() -> Signatures:
     table.define("generate_series(T, T) T[]", "generate_series({0}, {1})", ("int4", "int8"))
     table.define("generate_series(T, T, T) T[]", f"generate_series({{0}}, {{1}}, {step})", ("int4", "int8"))
     table.define("generate_series(T, T, interval)", series, MOMENTS[1:])
-    numeric = rejected("generate_series() of numeric values", "Generate integers and scale them.")
-    table.define("generate_series(numeric, numeric)", numeric)
-    table.define("generate_series(numeric, numeric, numeric)", numeric)
+    table.define("generate_series(numeric, numeric)", lambda *bounds: _numeric_series(*bounds, casts.string("1")))
+    table.define("generate_series(numeric, numeric, numeric)", _numeric_series)
     for name in ("regexp_split_to_", "string_to_"):
         table.overloads[f"{name}table"] = SCALARS.overloads[f"{name}array"]
     return table

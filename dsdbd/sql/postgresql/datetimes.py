@@ -6,6 +6,7 @@ import re
 from functools import partial
 
 from dsdbd.sql.literals.intervals import DAY_US, UNITS, Interval, parse_interval
+from dsdbd.sql.literals.zones import abbreviation_offset_s
 from dsdbd.sql.postgresql import values
 from dsdbd.sql.postgresql.casts import cast, constant, exportable, now, represent, string, today
 from dsdbd.sql.postgresql.errors import bad_argument, fail, unsupported
@@ -56,6 +57,14 @@ def define_datetimes(table: Signatures) -> None:
     define("age(T, T) interval", "age(CAST({0} AS TIMESTAMP), CAST({1} AS TIMESTAMP))", ("timestamp",))
     define("age(timestamptz, timestamptz) interval", _AGE)
     define("age(T)", _age_today, _TIMESTAMPS)
+    define("overlaps(T, T, T, T)", _overlaps, (*_TIMESTAMPS, "time"))
+    define(
+        "overlaps(T, interval, T, interval)",
+        lambda a, length_a, b, length_b: _overlaps(
+            repeatable(a), _shift("+", a, length_a), repeatable(b), _shift("+", b, length_b)
+        ),
+        _TIMESTAMPS,
+    )
     define("isfinite(T) bool", "isfinite({0})", MOMENTS)
     for name in ("justify_hours", "justify_days", "justify_interval"):
         define(f"{name}(interval)", partial(_computed, name))
@@ -86,6 +95,20 @@ _AGE = (
     + fail(bad_argument("age() of timestamps with different UTC offsets is not supported; cast them"), "INTERVAL")
     + " ELSE age(CAST({0} AS TIMESTAMP), CAST({1} AS TIMESTAMP)) END"
 )
+
+
+def _overlaps(*bounds: Expr) -> Expr:
+    """Compare two periods. Their bounds may be in either order, and a NULL bound is an unknown end."""
+    start_a, start_b = "least({0}, {1})", "least({2}, {3})"
+    end_a, end_b = (
+        f"CASE WHEN {x} > {y} THEN {x} WHEN {x} <= {y} THEN {y} END" for x, y in (("{0}", "{1}"), ("{2}", "{3}"))
+    )
+    has_ends = f"{end_a} IS NOT NULL AND {end_b} IS NOT NULL"
+    template = (
+        f"CASE WHEN ({start_a} > {start_b} AND {start_a} < {end_b}) OR ({start_b} > {start_a} AND {start_b} < {end_a}) "
+        f"THEN true WHEN {has_ends} THEN {start_a} = {start_b} END"
+    )
+    return Expr(render(template, *bounds), Type("bool"))
 
 
 def _age_today(moment: Expr) -> Expr:
@@ -188,8 +211,12 @@ def _multiply(interval: Expr, factor: Expr) -> Expr:
 
 
 def _unit(argument: Expr) -> str:
-    name = literal(argument, "a date or time unit").lower()
-    return _UNITS.get(name, name)
+    return field_name(literal(argument, "a date or time unit"))
+
+
+def field_name(name: str) -> str:
+    """Return the usual spelling of a field of ``date_part``."""
+    return _UNITS.get(name.lower(), name.lower())
 
 
 def _truncate(unit: Expr, value: Expr) -> Expr:
@@ -263,9 +290,16 @@ def _extract(unit: Expr, value: Expr) -> Expr:
 
 
 def _date_part(unit: Expr, value: Expr) -> Expr:
-    field = _unit(unit)
     if value.type.name == "date":
         value = cast(value, Type("timestamp"))
+    if unit.literal is None:
+        fields = (*_FIELDS[value.type.name], "epoch", "second", "millisecond")
+        branches = [f"WHEN '{one}' THEN {_date_part(string(one), Expr('{1}', value.type))}" for one in fields]
+        failure = fail(bad_argument(f"date_part() does not support this unit for {value.type.name}"), "DOUBLE")
+        otherwise = f"CASE WHEN {{0}} IS NOT NULL THEN {failure} END"
+        template = f"CASE {{0}} {' '.join(branches)} ELSE {otherwise} END"
+        return Expr(render(template, Expr(f"postgres_field({unit})", TEXT), value), FLOAT8)
+    field = _unit(unit)
     if field == "epoch" and value.type == INTERVAL:
         return Expr(render(f"(CAST({_CLOCK_US} AS DOUBLE) / 1000000 + {_CALENDAR_S})", value), FLOAT8)
     return cast(_extract(unit, value), FLOAT8)
@@ -279,6 +313,8 @@ def zone_name(name: str) -> str:
 
 
 def _at_time_zone(zone: Expr, value: Expr) -> Expr:
+    if zone.literal is not None and (offset_s := abbreviation_offset_s(zone.literal)):
+        return _at_offset(constant(f"{offset_s} seconds", INTERVAL), value)
     name = f"postgres_zone({zone})" if zone.literal is None else quote(zone_name(zone.literal))
     return Expr(f"timezone({name}, {value})", Type("timestamp" if value.type.name == "timestamptz" else "timestamptz"))
 

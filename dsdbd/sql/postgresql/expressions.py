@@ -71,6 +71,15 @@ class Expressions:
             raise invalid(f"a condition must be of type boolean, not {expr.type.name}")
         return casts.cast(expr, BOOL)
 
+    def filter(self, node: Node) -> Expr:
+        """Translate a WHERE condition, in which NULL and false are equivalent."""
+        kind, fields = unwrap(node)
+        if kind == "BoolExpr" and fields["boolop"] != "NOT_EXPR":
+            return comparisons.connect(fields["boolop"].removesuffix("_EXPR"), list(map(self.filter, fields["args"])))
+        if kind == "SubLink" and fields["subLinkType"] == "ANY_SUBLINK" and "RowExpr" in fields["testexpr"]:
+            return self._row_subquery(fields, needs_null=False)
+        return self.condition(node)
+
     def _constant(self, fields: Node) -> Expr:
         match fields:
             case {"isnull": True}:
@@ -115,6 +124,8 @@ class Expressions:
             unit = _INTERVAL_FIELDS.get(modifiers[0] or 0)
             if unit and expr.type == UNKNOWN:  # INTERVAL '5' MINUTE
                 return casts.constant(f"{expr.literal} {unit}", INTERVAL)
+        if target == INTERVAL:
+            raise unsupported("this interval with fields or a precision", "Write the units inside the string.")
         if None in modifiers:
             raise invalid("type modifiers must be integer constants")
         return casts.with_modifiers(casts.cast(expr, target), [modifier or 0 for modifier in modifiers])
@@ -269,6 +280,8 @@ class Expressions:
 
     def _subquery(self, fields: Node) -> Expr:
         kind = fields["subLinkType"].removesuffix("_SUBLINK")
+        if kind == "ANY" and "RowExpr" in fields["testexpr"]:
+            return self._row_subquery(fields, needs_null=True)
         query = self.environment.query(fields["subselect"]["SelectStmt"], self.scope)
         if kind == "EXISTS":
             return Expr(f"(EXISTS ({query.sql}))", BOOL)
@@ -284,6 +297,20 @@ class Expressions:
         if operator not in comparisons.OPERATORS:
             raise unsupported(f"{operator} {kind} with a subquery")
         return self._quantified_subquery(operator, kind, self.translate(fields["testexpr"]), query, result)
+
+    def _row_subquery(self, fields: Node, *, needs_null: bool) -> Expr:
+        """Translate ``(a, b) IN (SELECT …)``. Telling NULL from false compares every pair of rows."""
+        query = self.environment.query(fields["subselect"]["SelectStmt"], self.scope)
+        alias, operator = self.environment.alias(), names(fields["operName"])[-1] if "operName" in fields else "="
+        if operator not in comparisons.OPERATORS:
+            raise unsupported(f"{operator} ANY with a subquery")
+        listed = ", ".join(f"c{index}" for index in range(len(query.columns)))
+        row = [Expr(f"{alias}.c{index}", casts.resolved(one.expr).type) for index, one in enumerate(query.columns)]
+        test = comparisons.compare_rows(operator, self._row(fields["testexpr"]), row)
+        rows = repeatable(Expr(f"SELECT 1 FROM ({query.sql}) AS {alias}({listed}) WHERE {test}", BOOL))
+        if not needs_null:
+            return Expr(f"(EXISTS ({rows}))", BOOL)
+        return Expr(f"CASE WHEN EXISTS ({rows}) THEN true WHEN NOT EXISTS ({rows} IS NULL) THEN false END", BOOL)
 
     def _quantified_subquery(self, operator: str, quantifier: str, value: Expr, query: Query, result: Type) -> Expr:
         alias = self.environment.alias()

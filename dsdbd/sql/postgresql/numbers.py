@@ -6,7 +6,7 @@ from functools import partial
 
 from dsdbd.sql.postgresql.casts import digits, represent
 from dsdbd.sql.postgresql.errors import bad_argument, fail, out_of_range
-from dsdbd.sql.postgresql.signatures import Signatures, rejected
+from dsdbd.sql.postgresql.signatures import Signatures
 from dsdbd.sql.postgresql.types import FLOATS, INTEGERS, MAX_FIXED_SCALE, NUMBERS, NUMERIC, Expr, Type, render
 
 _WHOLE = Type("numeric", 0)
@@ -35,9 +35,15 @@ def define_numbers(table: Signatures) -> None:
     table.define("sqrt(numeric)", partial(compute, "sqrt"))
     table.define("trim_scale(numeric)", partial(compute, "trim_scale"))
     table.define("^ pow power(numeric, numeric)", partial(compute, "^"))
-    inexact = rejected("logarithms, exp() and width_bucket() of numeric values", "Cast the argument to float8.")
-    table.define("exp ln log log10(numeric)", inexact)
-    table.define("log(numeric, numeric)", inexact)
+    table.define("exp(numeric)", partial(compute, "exp"))
+    table.define("ln(numeric)", partial(compute, "ln"))
+    table.define("log log10(numeric)", partial(compute, "log", Expr("'10'", NUMERIC, "10")))
+    table.define("log(numeric, numeric)", partial(compute, "log"))
+    table.define("pg_size_pretty(T) text", "postgres_size_text(CAST({0} AS VARCHAR))", ("int8",))
+    table.define(
+        "pg_size_pretty(numeric)",
+        lambda size: Expr(f"postgres_size_text({size.sql if size.type == NUMERIC else digits(size)})", Type("text")),
+    )
     table.define("width_bucket(numeric, numeric, numeric, int4)", _numeric_bucket)
 
 

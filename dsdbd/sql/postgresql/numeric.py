@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import decimal
 import functools
+import math
 from collections.abc import Callable, Sequence
 from decimal import Decimal
 
@@ -11,6 +12,8 @@ from dsdbd.sql.postgresql.errors import bad_argument, division_by_zero, out_of_r
 
 MAX_DIGITS = 1_000
 _SIGNIFICANT_DIGITS = 16
+_MAX_SERIES_ROWS = 100_000
+_LOG10_E = 0.434294481903252
 _EXACT = decimal.Context(prec=5 * MAX_DIGITS, rounding=decimal.ROUND_HALF_UP)
 _COMPLEMENT = str.maketrans("0123456789", "9876543210")
 
@@ -77,9 +80,45 @@ def _sqrt(value: Decimal, _: Decimal) -> Decimal:
     return _root(value, max(_SIGNIFICANT_DIGITS - (2 * _leading_group(value)[0] + 1), _scale(value)))
 
 
+def _logarithm_weight(value: Decimal) -> int:
+    """Return PostgreSQL's estimate of the decimal exponent of ``ln(value)``."""
+    if value <= 0:
+        raise bad_argument(f"cannot take logarithm of {'a negative number' if value else 'zero'}")
+    if Decimal("0.9") <= value <= Decimal("1.1"):
+        return 0 if value == 1 else _EXACT.subtract(value, 1).adjusted()
+    shift = 4 * _leading_group(value)[0] - 4
+    return int(math.log10(abs(math.log(int(value.scaleb(-shift, _EXACT))) + shift * math.log(10))))
+
+
+def _inexact(function: Callable[[decimal.Context], Decimal], weight: int, *operands: Decimal) -> Decimal:
+    """Return an irrational result whose decimal exponent is about ``weight``, at PostgreSQL's scale."""
+    scale = max(_SIGNIFICANT_DIGITS - weight, *map(_scale, operands))
+    if scale + max(weight, 0) > MAX_DIGITS:
+        raise out_of_range(f"numeric value has more than {MAX_DIGITS} digits")
+    return _rounded(function(_context(scale + weight)), scale)
+
+
+def _log(base: Decimal, value: Decimal) -> Decimal:
+    weight = _logarithm_weight(value) - _logarithm_weight(base)
+    return _inexact(lambda exact: exact.divide(value.ln(exact), _divisor(base.ln(exact))), weight, base, value)
+
+
+def _fractional_power(base: Decimal, exponent: Decimal) -> Decimal:
+    if base < 0 or (not base and exponent < 0):
+        raise bad_argument("a negative number or zero cannot be raised to this power")
+    if not base:
+        return _rounded(base, _SIGNIFICANT_DIGITS)
+    # PostgreSQL estimates the size of the result from a logarithm with eight digits.
+    scale = max(8 - _logarithm_weight(base), 0)
+    estimate = _rounded(_EXACT.multiply(_rounded(base.ln(_context(8)), scale), exponent), scale)
+    return _inexact(lambda exact: exact.power(base, exponent), int(float(estimate) * _LOG10_E), base, exponent)
+
+
 def _power(base: Decimal, exponent: Decimal) -> Decimal:
-    if exponent != exponent.to_integral_value() or abs(exponent) * len(write(base)) > 2 * MAX_DIGITS:
-        raise unsupported("a numeric power with a fractional or large exponent", "Cast the base to float8.")
+    if exponent != exponent.to_integral_value():
+        return _fractional_power(base, exponent)
+    if abs(exponent) * len(write(base)) > 2 * MAX_DIGITS:
+        raise unsupported("a numeric power with a large exponent", "Cast the base to float8.")
     power = _EXACT.power(base, abs(int(exponent))) if exponent else Decimal(1)
     result = _EXACT.divide(1, _divisor(power)) if exponent < 0 else power
     scale = max(_SIGNIFICANT_DIGITS, _scale(base))
@@ -101,6 +140,9 @@ _OPERATIONS: dict[str, Callable[[Decimal, Decimal], Decimal]] = {
     "abs": lambda value, _: value.copy_abs(),
     "sign": lambda value, _: Decimal((value > 0) - (value < 0)),
     "sqrt": _sqrt,
+    "exp": lambda value, _: _inexact(value.exp, int(float(value) * _LOG10_E), value),
+    "ln": lambda value, _: _inexact(value.ln, _logarithm_weight(value), value),
+    "log": _log,
     "trim_scale": lambda value, _: value.normalize(_EXACT),
 }
 
@@ -127,6 +169,30 @@ def aggregate(function: str, texts: Sequence[str | None]) -> str | None:
         return "0"
     variance = _divide(numerator, count * (count - function.endswith("_samp")))
     return write(variance if function.startswith("var") else _root(variance, _scale(variance)))
+
+
+def series(*texts: str) -> list[str]:
+    """Return the rows of ``generate_series(start, stop, step)``."""
+    start, stop, step = map(read, texts)
+    if not step:
+        raise bad_argument("step size cannot equal zero")
+    distance = _EXACT.subtract(stop, start)
+    count = 0 if distance and (distance < 0) != (step < 0) else int(_EXACT.divide_int(distance, step)) + 1
+    if count > _MAX_SERIES_ROWS:
+        raise unsupported(f"a series of more than {_MAX_SERIES_ROWS} numeric values", "Generate integers.")
+    return [write(_EXACT.fma(index, step, start) if index else start) for index in range(count)]
+
+
+def size_text(text: str) -> str:
+    """Return a number of bytes as ``pg_size_pretty`` does."""
+    size = read(text)
+    if size.copy_abs() < 10 * 1024:
+        return f"{write(size)} bytes"
+    halves, units = abs(int(size)) >> 9, ["PB", "TB", "GB", "MB", "kB"]
+    while halves >= 20 * 1024 - 1 and len(units) > 1:
+        halves >>= 10
+        units.pop()
+    return f"{'-' * (size < 0)}{(halves + 1) // 2} {units[-1]}"
 
 
 def sort_key(text: str) -> str:

@@ -28,14 +28,15 @@ _PART = re.compile(
     re.VERBOSE | re.DOTALL,
 )
 _SET_PART = re.compile(r"\[:\w++:\]|\[[.=]|\\.|.", re.DOTALL)
-_WORDS = re.compile(r"\(?(\w++(?:\|\w++)++)\)?")
+_WORDS = re.compile(r"[\w -]++(?:\|[\w -]++)++(?=\)|\Z)", re.ASCII)
 
 
 class Pattern(msgspec.Struct, frozen=True):
     """A regular expression for RE2.
 
     PostgreSQL returns the longest match, and RE2 the first one that backtracking would find. ``is_unambiguous`` is true
-    if these are known to be equal, as they are for a sequence of greedily repeated single characters.
+    if these are known to be equal, as they are for a sequence of greedily repeated single characters, and for a choice
+    of words that precedes all repetitions, if no word is a prefix of another.
     """
 
     text: str
@@ -50,9 +51,13 @@ def translate_regex(pattern: str, *, ignore_case: bool = False) -> Pattern:
         pattern, ignore_case = pattern[4:], True
     parts: list[str] = []
     groups = required = 0
-    is_unambiguous = True
+    is_unambiguous, has_repeat = True, False
+    choice_end = _choice_end(pattern, 0)
     for match in _PART.finditer(pattern):
         part = match[0]
+        has_repeat |= bool(match["repeat"])
+        if part in ("(", "(?:") and not has_repeat:
+            choice_end = _choice_end(pattern, match.end())
         if match["repeat"]:
             if not parts or parts[-1] in ("(", "(?:", "|", "^", "$"):
                 raise bad_argument("invalid regular expression: quantifier operand invalid")
@@ -61,16 +66,34 @@ def translate_regex(pattern: str, *, ignore_case: bool = False) -> Pattern:
             parts.append(part)
         elif part in ("(", "(?:", ")", "|", "^", "$"):
             groups += part == "("
-            is_unambiguous &= part != "|"
+            is_unambiguous &= part != "|" or match.start() < choice_end
             parts.append(part)
         elif part in (r"\A", r"\Z"):
             parts.append("^" if part == r"\A" else "$")
         else:
             required += 1
             parts.append(_set(part, ignore_case) if match["set"] else _atom(part))
-    if (words := _WORDS.fullmatch(pattern)) and not ignore_case:
-        is_unambiguous = not any(b.startswith(a) for a, b in itertools.pairwise(sorted(words[1].split("|"))))
     return Pattern(("(?si)" if ignore_case else "(?s)") + "".join(parts), groups, is_unambiguous, required <= 0)
+
+
+def _choice_end(pattern: str, start: int) -> int:
+    """Return the end of the alternatives at ``start`` if they are words of which at most one can match, or else 0."""
+    words = _WORDS.match(pattern, start)
+    if words is None or any(b.startswith(a) for a, b in itertools.pairwise(sorted(words[0].lower().split("|")))):
+        return 0
+    return words.end()
+
+
+def extracting_regex(pattern: str, flags: str) -> Pattern:
+    """Translate a pattern for a function whose result depends on which part of the string matches."""
+    if flags.strip("gi"):
+        raise unsupported(f"the regular expression flags '{flags}'")
+    found = translate_regex(pattern, ignore_case="i" in flags)
+    if not found.is_unambiguous:
+        raise unsupported("extracting or replacing with these alternatives, repeated groups or non-greedy quantifiers")
+    if "g" in flags and found.may_be_empty:
+        raise unsupported("repeated matching of a regular expression that matches the empty string")
+    return found
 
 
 def _atom(part: str) -> str:

@@ -144,7 +144,7 @@ class _Select:
         node, condition = self._node, self._expressions.condition
         clauses = self._from(source)
         self._list_targets()
-        clauses += f" WHERE {condition(node['whereClause'])}" if "whereClause" in node else ""
+        clauses += f" WHERE {self._expressions.filter(node['whereClause'])}" if "whereClause" in node else ""
         if "groupClause" in node:
             clauses += f" GROUP BY {', '.join(self._group(item, is_nested=False) for item in node['groupClause'])}"
             self._scope.group_keys = self._grouped

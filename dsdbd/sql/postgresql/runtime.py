@@ -18,9 +18,9 @@ from dsdbd.sql.literals.intervals import DAY_US, SECOND_US, Interval
 from dsdbd.sql.literals.output import float_text, interval_text
 from dsdbd.sql.literals.timestamps import Context
 from dsdbd.sql.postgresql import numeric, values
-from dsdbd.sql.postgresql.datetimes import truncation_unit, zone_name
+from dsdbd.sql.postgresql.datetimes import field_name, truncation_unit, zone_name
 from dsdbd.sql.postgresql.errors import division_by_zero, marked, out_of_range
-from dsdbd.sql.postgresql.patterns import translate_regex
+from dsdbd.sql.postgresql.patterns import extracting_regex, translate_regex, translate_replacement
 
 SETTINGS = {
     "default_null_order": "postgres",
@@ -34,7 +34,7 @@ SETTINGS = {
 """These also apply to statements about the catalogs, which are not translated."""
 _MONTH_DAYS, _DAY_S = 30, 86_400
 _WORD = re.compile(r"[^\W_]++")
-_ARROW_TYPES = {"VARCHAR": pa.string(), "INTERVAL": pa.month_day_nano_interval()}
+_ARROW_TYPES = {"VARCHAR": pa.string(), "VARCHAR[]": pa.list_(pa.string()), "INTERVAL": pa.month_day_nano_interval()}
 
 
 class Function(msgspec.Struct, frozen=True):
@@ -113,6 +113,7 @@ def _function(name: str, signature: str, scalar: Callable[..., Any]) -> Function
 
 FUNCTIONS = (
     _function("numeric", "VARCHAR VARCHAR VARCHAR VARCHAR", numeric.compute),
+    _function("numeric_series", "VARCHAR VARCHAR VARCHAR VARCHAR[]", numeric.series),
     _function("numeric_key", "VARCHAR VARCHAR", numeric.sort_key),
     _function("numeric_aggregate", "VARCHAR VARCHAR[] VARCHAR", numeric.aggregate),
     _function("interval", "VARCHAR INTERVAL DOUBLE INTERVAL", _interval),
@@ -125,6 +126,14 @@ FUNCTIONS = (
     ),
     _function("initcap", "VARCHAR VARCHAR", _initcap),
     _function("regex", "VARCHAR BOOLEAN VARCHAR", lambda text, case: translate_regex(text, ignore_case=case).text),
+    _function("extracting_regex", "VARCHAR VARCHAR VARCHAR", lambda text, flags: extracting_regex(text, flags).text),
+    _function(
+        "replacement",
+        "VARCHAR VARCHAR VARCHAR",
+        lambda text, pattern: translate_replacement(text, translate_regex(pattern).groups),
+    ),
+    _function("field", "VARCHAR VARCHAR", field_name),
+    _function("size_text", "VARCHAR VARCHAR", numeric.size_text),
     _function("truncation_unit", "VARCHAR VARCHAR", truncation_unit),
     _function("zone", "VARCHAR VARCHAR", zone_name),
 )

@@ -18,7 +18,7 @@ from dsdbd.sql.postgresql.errors import invalid, unsupported
 from dsdbd.sql.postgresql.expressions import Expressions
 from dsdbd.sql.postgresql.parser import Node, names, unwrap
 from dsdbd.sql.postgresql.scopes import Column, Namespace, Query, Scope, column_name
-from dsdbd.sql.postgresql.types import INT8, Expr, from_arrow, identifier
+from dsdbd.sql.postgresql.types import INT8, Expr, from_arrow, identifier, repeatable
 
 _COLUMN_WORK = 50
 
@@ -111,6 +111,9 @@ def _function(environment: Environment, fields: Node, lateral: Scope) -> Source:
     node, expressions = fields["functions"][0]["List"]["items"][0], Expressions(environment, lateral)
     function = column_name(node, {})
     name = fields["alias"]["aliasname"] if "alias" in fields else function
+    if function == "unnest" and len(node.get("FuncCall", {}).get("args", ())) > 1:
+        arrays = expressions.translate_all(node["FuncCall"]["args"])
+        return _zipped(environment, name, arrays, has_ordinality=fields.get("ordinality", False))
     rows = calls.rows_of(expressions, node["FuncCall"]) if "FuncCall" in node else None
     if rows is None:
         value = casts.resolved(expressions.translate(node))
@@ -124,6 +127,18 @@ def _function(environment: Environment, fields: Node, lateral: Scope) -> Source:
     listed = ", ".join(column.expr.sql for column in columns)
     table = f"{call} WITH ORDINALITY AS f(value, place)" if len(columns) > 1 else f"{call} AS f(value)"
     source = derived_table(environment, f"(SELECT {listed} FROM {table})", columns)
+    return Source(source.sql, [((name,), Namespace(source.columns))], source.columns)
+
+
+def _zipped(environment: Environment, name: str, arrays: Sequence[Expr], *, has_ordinality: bool) -> Source:
+    """Translate ``unnest(a, b)``, which pads the shorter arrays with NULL."""
+    if not all(array.type.is_array for array in arrays):
+        raise unsupported("unnest() of anything other than arrays")
+    columns = [Column("unnest", Expr(f"unnest({array})", array.type.element)) for array in arrays]
+    if has_ordinality:
+        longest = f"greatest({', '.join(f'len({repeatable(array)})' for array in arrays)})"
+        columns.append(Column("ordinality", Expr(f"unnest(generate_series(1, {longest}))", INT8)))
+    source = derived_table(environment, f"(SELECT {', '.join(column.expr.sql for column in columns)})", columns)
     return Source(source.sql, [((name,), Namespace(source.columns))], source.columns)
 
 

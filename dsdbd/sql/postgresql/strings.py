@@ -8,12 +8,20 @@ from functools import partial
 
 from dsdbd.sql.postgresql import casts
 from dsdbd.sql.postgresql.errors import bad_argument, fail, unsupported
-from dsdbd.sql.postgresql.patterns import Pattern, similar_to_regex, translate_regex, translate_replacement
+from dsdbd.sql.postgresql.patterns import (
+    Pattern,
+    extracting_regex,
+    similar_to_regex,
+    translate_regex,
+    translate_replacement,
+)
 from dsdbd.sql.postgresql.signatures import Signatures, literal, rejected
 from dsdbd.sql.postgresql.types import BOOL, INT4, STRINGS, TEXT, UNKNOWN, Expr, quote, render, repeatable
 
 _BACKSLASH, _NO_FLAGS = casts.string("\\"), casts.string("")
-_FORMAT_PART = re.compile(r"%%|%(?:[1-9]\d?\$)?[sI]|%.?|[^%]++", re.DOTALL)
+_QUOTED = "CASE WHEN contains({0}, '\\') THEN 'E' ELSE '' END "
+_QUOTED += "|| '''' || replace(replace({0}, '\\', '\\\\'), '''', '''''') || ''''"
+_FORMAT_PART = re.compile(r"%%|%(?:[1-9]\d?\$)?[sIL]|%.?|[^%]++", re.DOTALL)
 
 
 def define_strings(table: Signatures) -> None:
@@ -28,9 +36,8 @@ def define_strings(table: Signatures) -> None:
     define("upper(text) text", "replace(upper(replace({0}, 'ß', chr(1114111))), chr(1114111), 'ß')")
     define("initcap(text) text", "postgres_initcap({0})")
     define("reverse(text) text", "array_to_string(list_reverse(string_split({0}, '')), '')")
-    quoted = "CASE WHEN contains({0}, '\\') THEN 'E' ELSE '' END "
-    quoted += "|| '''' || replace(replace({0}, '\\', '\\\\'), '''', '''''') || ''''"
-    define("quote_literal(text) text", f"({quoted})")
+    define("quote_literal(text) text", f"({_QUOTED})")
+    define("quote_nullable(text) text", f"coalesce({_QUOTED}, 'NULL')")
     define("md5(text) text", "md5({0})")
     define("ascii(text) int4", "ascii({0})")
     define("chr(int4) text", f"CASE WHEN {{0}} = 0 THEN {_failure('null character not permitted')} ELSE chr({{0}}) END")
@@ -142,13 +149,7 @@ def _regexp_like(text: Expr, pattern: Expr, flags: Expr = _NO_FLAGS) -> Expr:
 
 
 def _extracting(pattern: Expr, flags: str) -> Pattern:
-    """Translate a pattern for a function whose result depends on which part of the string matches."""
-    found = translate_regex(literal(pattern, "a regular expression for extraction"), ignore_case="i" in flags)
-    if not found.is_unambiguous:
-        raise unsupported("extracting or replacing with alternatives, repeated groups or non-greedy quantifiers")
-    if "g" in flags and found.may_be_empty:
-        raise unsupported("repeated matching of a regular expression that matches the empty string")
-    return found
+    return extracting_regex(literal(pattern, "a regular expression for extraction"), flags)
 
 
 def _regex_substring(text: Expr, pattern: Expr) -> Expr:
@@ -165,6 +166,10 @@ def _regexp_match(text: Expr, pattern: Expr, flags: Expr = _NO_FLAGS) -> Expr:
 
 
 def _regexp_replace(text: Expr, pattern: Expr, replacement: Expr, flags: Expr = _NO_FLAGS) -> Expr:
+    if None in (pattern.literal, replacement.literal, flags.literal):
+        call = "regexp_replace({0}, postgres_extracting_regex({1}, {3}), postgres_replacement({2}, {1})"
+        template = f"CASE WHEN contains({{3}}, 'g') THEN {call}, 'g') ELSE {call}) END"
+        return Expr(render(template, text, pattern, replacement, flags), TEXT)
     letters = _flags(flags, "gi")
     found = _extracting(pattern, letters)
     rewrite = quote(translate_replacement(literal(replacement, "a replacement string"), found.groups))
@@ -215,13 +220,14 @@ def _format(template: str, values: Sequence[Expr]) -> Expr:
         if not part.startswith("%") or part == "%%":
             parts.append(quote(part.replace("%%", "%")))
             continue
-        if part[-1] not in "sI":
+        if part[-1] not in "sIL":
             raise unsupported(f"the format() specifier {part}")
         index = int(part[1:-2]) if "$" in part else index + 1
         if index > len(values):
             raise bad_argument("too few arguments for format()")
         value = casts.output_text(values[index - 1])
-        parts.append(value if part[-1] == "s" else f"quote_ident({value})")
+        form = {"s": "{0}", "I": "quote_ident({0})", "L": f"coalesce({_QUOTED}, 'NULL')"}[part[-1]]
+        parts.append(render(form, Expr(value, TEXT)))
     return Expr(f"concat({', '.join(parts)})", TEXT)
 
 

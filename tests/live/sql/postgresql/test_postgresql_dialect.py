@@ -60,6 +60,10 @@ def test_declared_and_inferred_parameter_types(servers: Servers) -> None:
             2,
         ),
         ("SELECT date_trunc($1, time), round(avg(v)::numeric, $2) FROM cpu GROUP BY 1", "month", 2),
+        ("SELECT date_part($1, time), regexp_replace(host, $2, $3, $4) FROM cpu", "hour", "[be]", "-", "g"),
+        ("SELECT date_part($1, time), count(*) FROM cpu GROUP BY 1", "dow"),
+        ("SELECT percentile_cont($1::float8[]) WITHIN GROUP (ORDER BY v) FROM cpu", [0.5, 0.9]),
+        ("SELECT * FROM unnest($1::text[], $2::int[]) t(host, n)", ["a", "b"], [1]),
         ("SELECT relname::text FROM pg_class WHERE relname = $1", "cpu"),
     ):
         expected, actual = (result_of(one, statement, values) for one in (servers.postgresql, servers.dsdb))
