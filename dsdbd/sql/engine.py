@@ -117,7 +117,7 @@ class SqlEngine:
 
         tracking = stack.enter_context(contextlib.ExitStack())
         tracking.enter_context(self._tracked(text, session, cancelled, stop))
-        lease = await self._pool.acquire((session.user, session.dialect), cancelled)
+        lease = await self._pool.acquire((session.user, session.dialect), session.user or session.address, cancelled)
         reads = Reads(self._reader.rows, session.shards)
         lookup = TableLookup(self._node.metadata.state, session, reads, self._system)
         spool = Spool(temp_root(config))

@@ -11,11 +11,12 @@ import msgspec
 
 from dsdbd.errors import Unavailable
 from dsdbd.limits import SQL_WORKER_BUFFER_BYTES
+from dsdbd.sql.execution.slots import Slots
 from dsdbd.sql.execution.worker_process import WorkerProcess
 from dsdbd.sql.execution.worker_setup import WorkerSetups, hidden_paths
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Hashable
 
     from dsdbd.config import Config
     from dsdbd.coordinator.reads.cancellation import Cancellation
@@ -40,7 +41,7 @@ class Lease(msgspec.Struct, frozen=True):
     @property
     def others_wait(self) -> bool:
         """Whether other statements are waiting for a slot."""
-        return self.pool.waiting > 0
+        return self.pool.slots.has_waiting
 
     def release(self) -> None:
         """Return the worker for reuse."""
@@ -57,42 +58,25 @@ class WorkerPool:
     def __init__(self, config: Callable[[], Config], idle_timeout_s: float = IDLE_TIMEOUT_S) -> None:
         self._config = config
         self._idle_timeout_s = idle_timeout_s
-        self._slots = asyncio.Semaphore(config().sql.max_concurrent_queries)
+        self.slots = Slots(config().sql.max_concurrent_queries)
         self._setups = WorkerSetups()
         self._configs: dict[WorkerProcess, Config] = {}
         """The configuration with which each living worker was started."""
         self._idle: list[_Idle] = []
         self._is_closed = False
-        self.waiting = 0
-        """The number of statements that are waiting for a slot."""
 
-    async def acquire(self, owner: object, cancelled: Cancellation) -> Lease:
+    async def acquire(self, owner: object, client: Hashable, cancelled: Cancellation) -> Lease:
         """Wait for a slot and return it with a worker. Raises QueryCancelled, Unavailable.
 
         A worker that last served the same ``owner`` is preferred, because it does not need a new DuckDB instance.
+        Statements with different values of ``client`` take turns.
         """
-        if self._slots.locked():
-            await self._wait_for_slot(cancelled)
-        else:
-            await self._slots.acquire()
+        await self.slots.acquire(client, cancelled)
         try:
             return Lease(self, self._take_idle(owner) or self._start(), owner)
         except OSError as error:
-            self._slots.release()
+            self.slots.release()
             raise Unavailable(f"an SQL worker process cannot be started: {error}") from error
-
-    async def _wait_for_slot(self, cancelled: Cancellation) -> None:
-        turn = asyncio.ensure_future(self._slots.acquire())
-        self.waiting += 1
-        try:
-            await cancelled.guard(turn)
-            cancelled.check()
-        except BaseException:
-            # The client may leave at the moment when its turn comes.
-            turn.add_done_callback(lambda _: None if turn.cancelled() else self._slots.release())
-            raise
-        finally:
-            self.waiting -= 1
 
     def release(self, worker: WorkerProcess, owner: object) -> None:
         """Free the slot of a worker that has completed its statement."""
@@ -101,7 +85,7 @@ class WorkerPool:
             self.discard(worker)
             return
         self._add_idle(worker, owner)
-        self._slots.release()
+        self.slots.release()
 
     def discard(self, worker: WorkerProcess, in_use: asyncio.Future[Any] | None = None) -> None:
         """Kill a worker and free its slot. ``in_use`` completes when no thread uses the worker any longer."""
@@ -109,7 +93,7 @@ class WorkerPool:
         if not self._idle and not self._is_closed:
             with contextlib.suppress(OSError):  # the next statement tries again and reports the error
                 self._add_idle(self._start(), None)
-        self._slots.release()
+        self.slots.release()
 
     def close(self) -> None:
         """Kill all workers."""

@@ -40,6 +40,8 @@ def to_sql_error(message: str, text: str) -> SqlError:
         rest = rest.partition("\n")[0]
     if sentence.startswith("Recursion level in ArrowSchema"):
         return SqlError("a result column is nested deeper than the limit of 64 levels; use fewer levels", "Too Deep")
+    if rest.startswith("Python exception occurred while executing the UDF: MemoryError"):
+        kind, rest = "Out of Memory", "a user-defined function could not allocate memory"
     if kind == "Out of Memory":
         # DuckDB goes on with advice that cannot be followed here.
         rest = _LIMITS.format(rest.partition("\n")[0].rstrip("."))

@@ -173,7 +173,7 @@ def test_idle_workers_are_released(tmp_path):
 
     async def use_once():
         before = set(workers(os.getpid()))
-        lease = await WorkerPool(lambda: config, idle_timeout_s=0.01).acquire(None, Cancellation())
+        lease = await WorkerPool(lambda: config, idle_timeout_s=0.01).acquire(None, None, Cancellation())
         (pid,) = set(workers(os.getpid())) - before
         lease.release()
         await asyncio.to_thread(wait_until, lambda: process_fields(pid) is None, "the worker has exited")
