@@ -197,6 +197,7 @@ class PgsqlListener:
         runner = StatementRunner(self._questions, settings, login, link.send, self._row_memory)
         session = Session(link, runner, self._counters)
         process, key = self._register(session)
+        runner.process_id = process
         ending.callback(self._sessions.pop, process)
         link.send(server.LOGIN_OK)
         for setting, value in settings.take_reports().items():

@@ -179,6 +179,11 @@ class SessionSettings:
 
     # --- transactions
 
+    @property
+    def depth(self) -> int:
+        """The number of savepoints, plus one for the transaction."""
+        return len(self._levels)
+
     def commit(self) -> None:
         """Keep the changes of the transaction, except those of SET LOCAL."""
         for level in self._levels:

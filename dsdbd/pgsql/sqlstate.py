@@ -31,6 +31,7 @@ class SqlState(StrEnum):
     CONNECTION_FAILURE = "08006"
     PROTOCOL_VIOLATION = "08P01"
     NOT_SUPPORTED = "0A000"
+    TOO_MANY_ROWS = "21000"
     BAD_BINARY = "22P03"
     BAD_TEXT = "22P02"
     BAD_PARAMETER = "22023"
@@ -154,6 +155,8 @@ def _state_of(error: SqlError) -> SqlState:
         return SqlState.READ_ONLY
     if error.message.startswith("unrecognized configuration parameter"):
         return SqlState.UNKNOWN_SETTING
+    if error.message.startswith("More than one row returned by a subquery"):
+        return SqlState.TOO_MANY_ROWS
     if error.kind in ("Binder", "Catalog", "Conversion"):
         for pattern, state in _TEXTS:
             if re.search(pattern, error.message[:_MAX_SEARCHED_CHARS], re.IGNORECASE):

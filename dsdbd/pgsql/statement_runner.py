@@ -70,6 +70,8 @@ class Portal(msgspec.Struct):
     """The session's settings when the portal was created. Its query runs later, but must not see later changes."""
     declared: tuple[str, ...] = ()
     """The type that the client declared for each parameter, or an empty string."""
+    depth: int = 0
+    """The number of savepoints and open transactions whose rollback closes the portal."""
 
 
 class StatementRunner:
@@ -89,6 +91,7 @@ class StatementRunner:
         self._row_memory = row_memory
         self.settings = settings
         self.transaction = IDLE
+        self.process_id = 0
         self._transaction_start_us = 0
         self.is_implicit_block = False
         """Whether the current message has several statements, which form a transaction block without BEGIN."""
@@ -206,13 +209,15 @@ class StatementRunner:
     def add_portal(self, name: str, portal: Portal, size_bytes: int) -> None:
         """Store a portal with the current settings. Raises PgsqlError."""
         portal.settings = self._session_fields()
+        portal.depth = 0 if self.transaction == IDLE else self.settings.depth
         size_bytes += sum(len(name) + len(value) for name, value in portal.settings["settings"].items())
         self.portals.put(name, portal, size_bytes)
 
     def _session_fields(self) -> dict[str, Any]:
         """Return the fields of ``SqlSession`` that depend on the settings and the transaction."""
         is_block = self.transaction != IDLE or self.is_implicit_block
-        return self.settings.for_statement() | {"transaction_start_us": self._transaction_start_us if is_block else 0}
+        start_us = self._transaction_start_us if is_block else 0
+        return self.settings.for_statement() | {"transaction_start_us": start_us, "process_id": self.process_id}
 
     async def _ask(self, question: Question, portal: Portal) -> RowStream:
         access = await self._access()
@@ -262,6 +267,7 @@ class StatementRunner:
                     self.settings.commit()
                 self.transaction = OPEN if begins and self.transaction != IDLE else IDLE
                 self._transaction_start_us = 0 if self.transaction == IDLE else time.time_ns() // 1000
+                await self._leave_levels(1, is_rollback=tag == "ROLLBACK")
                 await self.close_portals()
                 return tag
             case commands.Savepoint(tag, name):
@@ -271,10 +277,21 @@ class StatementRunner:
                     self.settings.savepoint(name)
                 elif tag == "RELEASE":
                     self.settings.release(name)
+                    await self._leave_levels(self.settings.depth + 1, is_rollback=False)
                 else:
                     self.settings.rollback_to(name)
+                    await self._leave_levels(self.settings.depth, is_rollback=True)
                 self.transaction = OPEN
                 return tag
+
+    async def _leave_levels(self, depth: int, *, is_rollback: bool) -> None:
+        """Close the cursors that were declared at this depth or deeper, or pass them to the enclosing level."""
+        for name in self.portals.names():
+            portal = self.portals.get(name)
+            if portal.depth >= depth:
+                portal.depth = depth - 1
+                if is_rollback and isinstance(portal.command, commands.Question):
+                    await self.close_portal(name)
 
     async def _change_session(self, command: Command) -> str:
         match command:

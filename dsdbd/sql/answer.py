@@ -63,6 +63,8 @@ class SqlSession(msgspec.Struct, frozen=True, kw_only=True):
     """The PostgreSQL type that the client declared for each parameter of the statement, or an empty string."""
     transaction_start_us: int = 0
     """The start of the transaction block, which is ``now()`` in the postgresql dialect; 0 outside of a block."""
+    process_id: int = 0
+    """The ID with which a PostgreSQL client cancels its statements; 0 for other clients."""
 
 
 class Description(msgspec.Struct, frozen=True):

@@ -226,6 +226,11 @@ def _declare(reader: TokenReader, text: str, end: int) -> Command:
 def _fetch(*, is_move: bool) -> Callable[[TokenReader], Command]:
     def read(reader: TokenReader) -> Command:
         count: int | None = 1
+        if reader.sees("backward", "prior", "first", "last", "absolute", "relative", "-"):
+            word = reader.take()
+            if reader.next is END and word.kind is Kind.WORD:
+                return commands.FetchRows(word.value, count, is_move)
+            raise PgsqlError(SqlState.NOT_SUPPORTED, "cursors can only move forward", "Use NEXT, FORWARD or ALL.")
         if not reader.takes("next"):
             reader.takes("forward")
             if reader.takes("all"):

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable, Sequence
+from datetime import datetime, timedelta
 from typing import Any
+from zoneinfo import ZoneInfo
 
 import msgspec
 import numpy
@@ -26,6 +28,7 @@ from dsdbd.sql.catalog.names import (
 from dsdbd.sql.catalog.settings import SETTINGS, milliseconds
 from dsdbd.sql.catalog.types import PostgresType, postgres_type, postgres_types
 from dsdbd.sql.catalog.view import SessionView
+from dsdbd.sql.literals.zones import zone_names
 
 _SCHEMA_OIDS = {PG_CATALOG: PG_CATALOG_OID, PUBLIC: 2200, INFORMATION_SCHEMA: 13_207}
 _UTF8 = 6
@@ -177,6 +180,17 @@ def _pg_roles(contents: Contents) -> Columns:
     }
 
 
+def _pg_timezone_names(_: Contents) -> Columns:
+    names = zone_names()
+    times = [datetime.now(ZoneInfo(name)) for name in names]
+    return {
+        "name": names,
+        "abbrev": [time.tzname() for time in times],
+        "utc_offset": [(0, 0, int((time.utcoffset() or timedelta()).total_seconds()) * 10**9) for time in times],
+        "is_dst": [bool(time.dst()) for time in times],
+    }
+
+
 def _pg_user(contents: Contents) -> Columns:
     roles = contents.roles()
     is_owner = [name == OWNER for name in roles]
@@ -285,6 +299,7 @@ OF_SESSION: dict[str, Callable[[Contents], Columns]] = {
     "pg_roles": _pg_roles,
     "pg_settings": _pg_settings,
     "pg_tables": _pg_tables,
+    "pg_timezone_names": _pg_timezone_names,
     "pg_user": _pg_user,
     "columns": _columns,
     "information_schema_catalog_name": lambda contents: {"catalog_name": [contents.database]},

@@ -72,7 +72,6 @@ FUNCTIONS: dict[str, str] = {
     "pg_char_to_encoding": "6",
     "getdatabaseencoding": "'UTF8'",
     "pg_my_temp_schema": "0",
-    "pg_backend_pid": "0",
     "quote_ident": (
         "CASE WHEN regexp_full_match({0}, '[a-z_][a-z0-9_$]*') AND NOT list_contains(['"
         + "', '".join(sorted(KEYWORDS))

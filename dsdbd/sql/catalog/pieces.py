@@ -97,6 +97,11 @@ class Pieces:
         self._all[-1].name = bracket.function
         return bracket
 
+    def end_window(self, bracket: Bracket) -> None:
+        """Make the OVER clause that has just been closed a part of the call before it, which names the column."""
+        if bracket.place > 1 and (call := self._all[bracket.place - 2]).name:
+            self._all[-1].start, self._all[-1].name = call.start, call.name
+
     def arguments(self, bracket: Bracket) -> list[str]:
         """What stands in a bracket that has just been closed, between its commas."""
         begins, ends = [bracket.place, *bracket.commas], [*bracket.commas, len(self._all) - 1]

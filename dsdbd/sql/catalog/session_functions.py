@@ -14,7 +14,14 @@ if TYPE_CHECKING:
 
     from dsdbd.sql.catalog.view import SessionView
 
-SESSION_FUNCTIONS = ("current_database", "current_schema", "current_schemas", "current_setting", "set_config")
+SESSION_FUNCTIONS = (
+    "current_database",
+    "current_schema",
+    "current_schemas",
+    "current_setting",
+    "pg_backend_pid",
+    "set_config",
+)
 
 
 def session_call(name: str, arguments: list[str], database: str, view: SessionView) -> str:
@@ -33,6 +40,8 @@ def session_call(name: str, arguments: list[str], database: str, view: SessionVi
             return _setting(setting, "FALSE") if value is None else f"CAST({string_literal(value)} AS VARCHAR)"
         case "current_setting", [setting, missing_ok]:
             return _setting(setting, missing_ok)
+        case "pg_backend_pid", []:
+            return f"CAST({view.process_id} AS INTEGER)"
         case "set_config", _:
             raise SqlError(
                 "set_config is supported only on the PostgreSQL port, and only as the last columns of a simple SELECT\n"

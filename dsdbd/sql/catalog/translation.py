@@ -81,6 +81,7 @@ class _Translator:
 
     def __init__(self, text: str, database: str, user: str, view: SessionView) -> None:
         self._tokens = list(tokens_of(text))
+        self._names_catalog = any(token.kind == "name" and token.name in _SCHEMAS for token in self._tokens)
         self._at = 0
         self._pieces = Pieces()
         self._pattern: tuple[int, int] | None = None
@@ -246,6 +247,8 @@ class _Translator:
             pieces.replace(pieces.operand, f"unnest({pieces.text_from(pieces.operand)})")
         elif bracket.function == "string_to_array":
             self._make_table()
+        elif bracket.word == "over" and self._names_catalog:
+            pieces.end_window(bracket)
         elif bracket.word in ("any", "all", "some"):
             column, *_, parameter, _ = pieces.last(6)
             if len(pieces) - bracket.place == 3 and parameter.startswith("$"):

@@ -20,6 +20,7 @@ _ARROW = {
     "int2": pa.int16(),
     "int2vector": pa.list_(pa.int16()),
     "int4": pa.int32(),
+    "interval": pa.month_day_nano_interval(),
     "int8": pa.int64(),
     "oid": pa.uint32(),
     "regproc": pa.uint32(),

@@ -21,6 +21,7 @@ class SessionView(msgspec.Struct, frozen=True):
 
     schemas: tuple[str, ...] = (PUBLIC,)
     settings: Mapping[str, str] = msgspec.field(default_factory=lambda: SETTINGS)
+    process_id: int = 0
 
     @property
     def searched(self) -> tuple[str, ...]:
@@ -47,5 +48,6 @@ def session_view(session: SqlSession, policies: Collection[str], default_policy:
         "session_authorization": session.user or "",
         "TimeZone": session.time_zone,
     }
-    schemas = tuple(dict.fromkeys(filter(None, path)))
-    return SessionView(schemas, {**SETTINGS, **current, **session.settings})
+    is_empty = not session.settings.get("search_path", PUBLIC).strip('" ')
+    schemas = () if is_empty else tuple(dict.fromkeys(filter(None, path)))
+    return SessionView(schemas, {**SETTINGS, **current, **session.settings}, session.process_id)

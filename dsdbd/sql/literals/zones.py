@@ -54,6 +54,11 @@ def named_zone(name: str) -> ZoneInfo:
         return ZoneInfo(_names()[name.lower()])
 
 
+def zone_names() -> list[str]:
+    """Return the names of all time zones, sorted."""
+    return sorted(name for name in _names().values() if name != "localtime")
+
+
 def _fixed_offset_s(text: str) -> int:
     """Parse ``+01``, ``-0330``, ``+05:30``, or the POSIX form ``utc+3``, in which positive means west."""
     match = _OFFSET.fullmatch(text)

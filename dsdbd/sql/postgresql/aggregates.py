@@ -153,10 +153,13 @@ def ordered_set(name: str, arguments: Sequence[Expr], value: Expr, call: Call, *
     value = casts.resolved(value)
     if name == "percentile_cont" and value.type.name in NUMBERS:
         value = casts.cast(value, FLOAT8)
-    if casts.needs_key(value):
+    if casts.needs_key(value) and name != "percentile_disc":
         raise unsupported(f"{name}() of numeric values that differ in scale", "Cast them to float8.")
     direction = "DESC" if is_descending else "ASC"
     ordered = Expr(f"list_sort({call.of('list', value)}, '{direction}', 'NULLS LAST')", value.type.array)
+    if casts.needs_key(value):
+        by_key = Call(call.is_distinct, f" ORDER BY {casts.sort_key(value)} {direction} NULLS LAST", call.suffix)
+        ordered = Expr(by_key.of("list", value), value.type.array)
     if name == "mode" and not arguments:
         # Of several most frequent values, DuckDB returns the one that it sees first.
         return Expr(f"list_mode({ordered})", value.type)

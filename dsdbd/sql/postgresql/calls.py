@@ -155,6 +155,8 @@ def _aggregate(expressions: Expressions, name: str, fields: Node) -> Expr:
     if name == "count" and len(nodes) == 1 and "RowExpr" in nodes[0]:  # count(DISTINCT (a, b))
         entries = map(sort_term, expressions.translate_all(nodes[0]["RowExpr"].get("args", ())))
         arguments = [Expr(f"row({', '.join(entries)})", Type("other"))]
+    elif name == "count" and "agg_distinct" not in fields and (time := _row_marker(expressions, nodes)):
+        arguments = [time]
     else:
         arguments = expressions.translate_all(nodes)
     if name in ("first", "last") and len(arguments) == 1 and not (over or sorts):
@@ -182,6 +184,16 @@ def _aggregate(expressions: Expressions, name: str, fields: Node) -> Expr:
             # With several threads, DuckDB does not aggregate the rows in the order of the subquery.
             raise unsupported(f"{name}() that relies on a sorted subquery", f"Write ORDER BY inside {name}().")
     return aggregates.aggregate(name, arguments, aggregates.Call(call.is_distinct, order_by(terms), call.suffix))
+
+
+def _row_marker(expressions: Expressions, nodes: Sequence[Node]) -> Expr | None:
+    """For the argument ``measurement.*``, return the time column, which is NULL only if an outer join has no row."""
+    path = names(nodes[0].get("ColumnRef", {}).get("fields", ())) if len(nodes) == 1 else ()
+    if len(path) < 2 or path[-1]:
+        return None
+    columns = expressions.scope.relation(path[:-1]).columns
+    is_one_table = len({column.expr.sql.partition(".")[0] for column in columns}) == 1
+    return columns[0].expr if is_one_table and columns[0].expr.sql.endswith('."time"') else None
 
 
 def _guarded(argument: Expr, condition: Expr) -> Expr:

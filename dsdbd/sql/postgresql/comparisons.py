@@ -47,6 +47,8 @@ def keys(exprs: Sequence[Expr], kind: Type) -> list[str]:
 
 def compare(operator: str, left: Expr, right: Expr) -> Expr:
     """Translate a comparison."""
+    if left.type.name in MOMENTS and right.type == UNKNOWN and right.literal in ("infinity", "-infinity"):
+        right = Expr(f"CAST('{right.literal}' AS {left.type.duckdb})", left.type)
     first, second = keys([left, right], operand_type(left, right))
     return Expr(f"({first} {operator} {second})", BOOL)
 

@@ -141,7 +141,7 @@ def _shift(operator: str, moment: Expr, interval: Expr) -> Expr:
     """Add or subtract months, then days, then the time. DuckDB reverses this order for negative intervals."""
     moment = cast(moment, Type("timestamp")) if moment.type.name == "date" else moment
     is_zoned = moment.type.name == "timestamptz" and values.CONTEXT.get().time_zone != "UTC"
-    if interval.literal is None and is_zoned:
+    if interval.literal is None and is_zoned and not interval.is_clock:
         for unit, amount in (("months", _MONTHS), ("days", "date_part('day', {0})")):
             shifted = _in_local_time("{1}", f"{operator} to_{unit}(CAST({amount} AS BIGINT))")
             template = f"CASE WHEN {amount} = 0 THEN {{1}} ELSE {shifted} END"
@@ -206,7 +206,8 @@ def _computed(operation: str, interval: Expr, factor: object = 0) -> Expr:
 
 def _multiply(interval: Expr, factor: Expr) -> Expr:
     if factor.is_whole or (factor.literal is not None and float(factor.literal).is_integer()):
-        return Expr(f"({interval} * CAST({factor} AS BIGINT))", INTERVAL)
+        is_clock = interval.literal is not None and not any(parse_interval(interval.literal)[:2])
+        return Expr(f"({interval} * CAST({factor} AS BIGINT))", INTERVAL, is_clock=is_clock)
     return _computed("*", interval, factor)
 
 

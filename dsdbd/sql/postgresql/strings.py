@@ -69,11 +69,12 @@ def define_strings(table: Signatures) -> None:
         f"WHEN {{2}} = 0 THEN {_failure('field position must not be zero')} "
         "WHEN {1} <> '' THEN split_part({0}, {1}, {2}) WHEN {2} IN (1, -1) THEN {0} ELSE '' END",
     )
-    define(
-        "string_to_array(text, text) text[]",
+    parts = (
         "CASE WHEN {0} IS NULL THEN NULL WHEN {0} = '' THEN [] WHEN {1} = '' THEN [{0}] "
-        "ELSE string_split({0}, coalesce({1}, '')) END",
+        "ELSE string_split({0}, coalesce({1}, '')) END"
     )
+    define("string_to_array(text, text) text[]", parts)
+    define("string_to_array(text, text, text) text[]", f"list_transform({parts}, lambda part: nullif(part, {{2}}))")
 
 
 def _define_patterns(table: Signatures) -> None:

@@ -123,7 +123,8 @@ class Expr(msgspec.Struct, frozen=True):
 
     The other fields are cheaper forms for particular consumers: ``as_double`` for a cast to float8, ``as_floor`` for
     ``floor()``, ``as_digits`` for a numeric string that may have an exponent, and ``unchecked`` for float arithmetic,
-    which checks for overflow only once. ``is_whole`` marks a float8 that was cast from an integer.
+    which checks for overflow only once. ``is_whole`` marks a float8 that was cast from an integer, and
+    ``is_clock`` an interval without days and months.
     """
 
     sql: str
@@ -136,6 +137,7 @@ class Expr(msgspec.Struct, frozen=True):
     as_digits: str = ""
     unchecked: str = ""
     is_whole: bool = False
+    is_clock: bool = False
 
     def __format__(self, spec: str) -> str:
         return self.sql

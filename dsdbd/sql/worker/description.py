@@ -13,7 +13,15 @@ import pyarrow as pa
 from dsdbd.sql.answer import Description
 from dsdbd.sql.catalog.types import postgres_type
 from dsdbd.sql.statements.parameters import parameter_names
-from dsdbd.sql.worker.parameter_types import FATAL_ERRORS, TEXT, TIMESTAMPTZ, base_type, infer_types
+from dsdbd.sql.worker.parameter_types import (
+    EMPTY_UNIT,
+    FATAL_ERRORS,
+    SAMPLE_UNIT,
+    TEXT,
+    TIMESTAMPTZ,
+    base_type,
+    infer_types,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -93,7 +101,10 @@ def _columns(bound: BoundStatement, instance: Instance, types: dict[str, _Type])
         return instance.describe(bound.text, samples | large)
     except FATAL_ERRORS:
         raise
-    except duckdb.Error:
+    except duckdb.Error as error:
+        if EMPTY_UNIT in str(error):
+            units = {name: SAMPLE_UNIT for name, kind in types.items() if kind == _TYPES[TEXT]}
+            return instance.describe(bound.text, samples | units)
         if not large:
             raise
         return instance.describe(bound.text, samples)

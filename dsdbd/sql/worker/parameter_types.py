@@ -43,6 +43,8 @@ _TYPE_ERRORS = (
     "Cannot deduce",
 )
 FATAL_ERRORS = (duckdb.FatalException, duckdb.InternalException, duckdb.OutOfMemoryException)
+EMPTY_UNIT, SAMPLE_UNIT = 'extract specifier "" not recognized', "epoch"
+"""The error of ``date_part`` for the usual sample string, and the unit with the widest result type to use instead."""
 _MAX_BINDS = 64
 _MAX_BOUND_CHARS = 400_000
 """The search ends at either limit, so its cost is linear in the size of the statement."""
@@ -120,7 +122,13 @@ class _Search:
     def _bind(self, expressions: Mapping[str, str]) -> dict[str, str]:
         self._binds_left -= 1
         samples = {marker: _sample(kind) for marker, kind in (self._resolved | self._chosen).items()}
-        return self._instance.parameter_types(substitute(self._text, {FRACTION: "NULL", **samples, **expressions}))
+        text = substitute(self._text, {FRACTION: "NULL", **samples, **expressions})
+        try:
+            return self._instance.parameter_types(text)
+        except duckdb.ConversionException as error:
+            if EMPTY_UNIT not in str(error):
+                raise
+            return self._instance.parameter_types(text.replace(_sample(TEXT), f"CAST('{SAMPLE_UNIT}' AS {TEXT})"))
 
     def _continue(self) -> bool:
         """Bind again, which gets past functions that need a constant, such as ``range($1::int)``. Return if it did."""

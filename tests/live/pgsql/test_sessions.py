@@ -75,6 +75,38 @@ def test_transactions_restore_settings(session: psycopg.Connection[Any]) -> None
         session.execute("ROLLBACK; DISCARD ALL")
 
 
+def test_rollback_closes_cursors(session: psycopg.Connection[Any]) -> None:
+    declare = "DECLARE c CURSOR WITH HOLD FOR SELECT 1"
+    for script, is_open in (
+        (f"BEGIN; {declare}; ROLLBACK", False),
+        (f"BEGIN; SAVEPOINT a; {declare}; ROLLBACK TO a", False),
+        (f"BEGIN; {declare}; SAVEPOINT a; ROLLBACK TO a", True),
+        (f"BEGIN; SAVEPOINT a; {declare}; RELEASE a; SAVEPOINT b; ROLLBACK TO b", True),
+        (f"BEGIN; {declare}; COMMIT; BEGIN; ROLLBACK", True),
+    ):
+        session.execute(script)
+        assert bool(session.pgconn.exec_(b"FETCH c").ntuples) == is_open, script
+        session.execute("ROLLBACK; CLOSE ALL")
+
+
+def test_session_details(session: psycopg.Connection[Any]) -> None:
+    session.execute("SET search_path = ''")
+    found = session.execute("SELECT pg_backend_pid(), current_schema(), current_schemas(true)").fetchall()
+    assert found == [(session.info.backend_pid, None, ["pg_catalog"])]
+    with pytest.raises(errors.CardinalityViolation):
+        session.execute("SELECT (SELECT time FROM public.cpu)")
+    with pytest.raises(errors.FeatureNotSupported):
+        session.execute("FETCH BACKWARD 1 c")
+
+
+def test_unit_of_date_part_is_a_parameter(session: psycopg.Connection[Any]) -> None:
+    session.pgconn.prepare(b"part", b"SELECT date_part($1, TIMESTAMP '1970-01-01 02:00:00.5')")
+    described = session.pgconn.describe_prepared(b"part")
+    assert (described.error_message, described.ftype(0)) == (b"", 701)
+    found = [session.pgconn.exec_prepared(b"part", [unit]).get_value(0, 0) for unit in (b"hour", b"epoch")]
+    assert found == [b"2", b"7200.5"]
+
+
 def test_set_config_takes_parameters(session: psycopg.Connection[Any]) -> None:
     text = "SELECT current_setting('TimeZone') AS old, set_config(%s, %s, %s) AS new, set_config('My.Id', %s, false)"
     found = session.execute(text, ["timezone", "asia/tokyo", False, "7"])

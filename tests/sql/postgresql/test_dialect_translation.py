@@ -22,9 +22,9 @@ COLUMNS = columns_of(MeasurementSchema(tags={"host"}, fields={"v": FieldType.FLO
 FILTER = "FROM cpu WHERE time BETWEEN '2026-01-01T00:00:00Z' AND now() - interval '1 hour' AND host = 'a'"
 
 
-def translated(text: str, zone: str = "UTC") -> str:
+def translated(text: str, zone: str = "UTC", start_us: int = 0) -> str:
     table = Table({column.name: column.type for column in COLUMNS})
-    translation = translate(text, lambda _: table, {}, Context(zone))
+    translation = translate(text, lambda _: table, {}, Context(zone, transaction_start_us=start_us))
     assert translation is not None
     return translation.text
 
@@ -56,6 +56,14 @@ def test_aggregates_are_pushed_down(parser: duckdb.DuckDBPyConnection, bucket: s
         parser, translated(f"SELECT {bucket} AS time, host, {values} {FILTER} GROUP BY 1, 2 ORDER BY 1", zone)
     )
     assert len(find_aggregates(statement.tree, {statement.tables[0].start: COLUMNS}, zone)) == 1
+
+
+@pytest.mark.parametrize("start_us", [0, 1_800_000_000_000_000])
+@pytest.mark.parametrize("bound", ["now() - interval '7 days'", "current_date - 1", "now() - $1::interval"])
+def test_relative_times_are_pushed_down(parser: duckdb.DuckDBPyConnection, bound: str, start_us: int) -> None:
+    text = f"SELECT host, avg(v) FROM cpu WHERE time > {bound} GROUP BY 1"
+    statement = parse(parser, translated(text, "Europe/Berlin", start_us))
+    assert len(find_aggregates(statement.tree, {statement.tables[0].start: COLUMNS}, "Europe/Berlin")) == 1
 
 
 @pytest.mark.parametrize(
