@@ -114,6 +114,8 @@ def translate_call(expressions: Expressions, fields: Node) -> Expr:
     if rows := rows_of(expressions, fields):
         return Expr(f"CAST(unnest({rows}) AS {rows.type.element.duckdb})", rows.type.element)
     arguments = expressions.translate_all(_interval_arguments(nodes) if name == "make_interval" else nodes)
+    if name == "regexp_matches" and len(arguments) in (2, 3):
+        return strings.all_matches(*(casts.cast(argument, TEXT) for argument in arguments))
     if name in SCALARS.overloads:
         return SCALARS.call(name, arguments)
     if name in expressions.environment.functions:
@@ -155,8 +157,8 @@ def _aggregate(expressions: Expressions, name: str, fields: Node) -> Expr:
     if name == "count" and len(nodes) == 1 and "RowExpr" in nodes[0]:  # count(DISTINCT (a, b))
         entries = map(sort_term, expressions.translate_all(nodes[0]["RowExpr"].get("args", ())))
         arguments = [Expr(f"row({', '.join(entries)})", Type("other"))]
-    elif name == "count" and "agg_distinct" not in fields and (time := _row_marker(expressions, nodes)):
-        arguments = [time]
+    elif name == "count" and "agg_distinct" not in fields and (marker := _row_marker(expressions, nodes)):
+        arguments = [marker]
     else:
         arguments = expressions.translate_all(nodes)
     if name in ("first", "last") and len(arguments) == 1 and not (over or sorts):

@@ -146,7 +146,9 @@ def _shift(operator: str, moment: Expr, interval: Expr) -> Expr:
             shifted = _in_local_time("{1}", f"{operator} to_{unit}(CAST({amount} AS BIGINT))")
             template = f"CASE WHEN {amount} = 0 THEN {{1}} ELSE {shifted} END"
             moment = Expr(render(template, repeatable(interval), moment), moment.type)
-        return Expr(render(f"({{1}} {operator} to_microseconds({_CLOCK_US}))", interval, moment), moment.type)
+        return Expr(
+            render(f"({{1}} {operator} to_microseconds(CAST({_CLOCK_US} AS BIGINT)))", interval, moment), moment.type
+        )
     if interval.literal is None:
         amounts = {"months": _MONTHS, "days": "date_part('day', {0})", "microseconds": _CLOCK_US}
         parts = [f"to_{unit}(CAST({amount} AS BIGINT))" for unit, amount in amounts.items()]

@@ -139,12 +139,14 @@ class _Select:
         self._targets: list[_Target] = []
         self._positions: dict[str, list[int]] = {}
         self._grouped: dict[str, Expr] = {}
+        self._grouped_rows = ""
+        """The lateral FROM item for a set-returning function in GROUP BY."""
 
     def translate(self, source: Source | None = None) -> Query:
         node, condition = self._node, self._expressions.condition
-        clauses = self._from(source)
+        tables = self._from(source)
         self._list_targets()
-        clauses += f" WHERE {self._expressions.filter(node['whereClause'])}" if "whereClause" in node else ""
+        clauses = f" WHERE {self._expressions.filter(node['whereClause'])}" if "whereClause" in node else ""
         if "groupClause" in node:
             clauses += f" GROUP BY {', '.join(self._group(item, is_nested=False) for item in node['groupClause'])}"
             self._scope.group_keys = self._grouped
@@ -153,7 +155,9 @@ class _Select:
         sorts = [one["SortBy"] for one in node.get("sortClause", ())]
         clauses += order_by([self._sort_term(sort["node"]) + direction(sort) for sort in sorts])
         listed = ", ".join(f'{casts.exportable(one.expr)} AS "#{index}"' for index, one in enumerate(columns, 1))
-        return Query(f"SELECT {self._distinct(columns)}{listed}{clauses}{self._limit()}", columns)
+        if self._grouped_rows:
+            tables += f"{',' if tables else ' FROM'} {self._grouped_rows}"
+        return Query(f"SELECT {self._distinct(columns)}{listed}{tables}{clauses}{self._limit()}", columns)
 
     def _from(self, given: Source | None) -> str:
         if given is not None:
@@ -219,7 +223,11 @@ class _Select:
         expr = casts.resolved(self._expressions.translate(node) if index is None else self._value(index))
         self._environment.charge(len(expr.sql))
         if "unnest(" in expr.sql and "(SELECT " not in expr.sql:
-            raise unsupported("set-returning functions in GROUP BY", "Move the function to the FROM clause.")
+            if is_nested or self._grouped_rows or casts.needs_key(expr):
+                raise unsupported("this set-returning function in GROUP BY", "Move the function to the FROM clause.")
+            rows = as_source(self._environment, Query(f"SELECT {expr}", [Column("", expr)]))
+            self._grouped_rows, self._grouped[expr.sql] = rows.sql, rows.columns[0].expr
+            return rows.columns[0].expr.sql
         if is_nested and '"#t' not in expr.sql:  # DuckDB would also replace the constant in other expressions
             raise unsupported("constants in grouping sets")
         if casts.needs_key(expr):

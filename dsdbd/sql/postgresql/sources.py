@@ -117,6 +117,8 @@ def _function(environment: Environment, fields: Node, lateral: Scope) -> Source:
     rows = calls.rows_of(expressions, node["FuncCall"]) if "FuncCall" in node else None
     if rows is None:
         value = casts.resolved(expressions.translate(node))
+        if function == "regexp_matches":
+            raise unsupported("regexp_matches() in FROM", "Call it in the select list of a subquery.")
         element, call = value.type, f"unnest([{value}])"
     else:
         # The table function generate_series produces its rows as they are needed.

@@ -166,6 +166,21 @@ def _regexp_match(text: Expr, pattern: Expr, flags: Expr = _NO_FLAGS) -> Expr:
     return Expr(render(template, text, casts.string(found.text)), TEXT.array)
 
 
+def all_matches(text: Expr, pattern: Expr, flags: Expr = _NO_FLAGS) -> Expr:
+    """Translate ``regexp_matches`` in a select list, which returns a row with an array for each match."""
+    letters = _flags(flags, "gi")
+    found = _extracting(pattern, letters)
+    if "g" not in letters:
+        rows = f"list_filter([{_regexp_match(text, pattern, flags)}], lambda found: found IS NOT NULL)"
+        return Expr(f"unnest({rows})", TEXT.array)
+    if "^" in found.text.replace("[^", ""):
+        raise unsupported("repeated matching of an anchored regular expression")
+    groups = range(1, min(found.groups, 10) + 1) or [0]
+    lists = ", ".join(f"regexp_extract_all({repeatable(text)}, {quote(found.text)}, {group})" for group in groups)
+    parts = ", ".join(f"struct_extract(found, {place})" for place in range(1, len(groups) + 1))
+    return Expr(f"unnest(list_transform(list_zip({lists}), lambda found: [{parts}]))", TEXT.array)
+
+
 def _regexp_replace(text: Expr, pattern: Expr, replacement: Expr, flags: Expr = _NO_FLAGS) -> Expr:
     if None in (pattern.literal, replacement.literal, flags.literal):
         call = "regexp_replace({0}, postgres_extracting_regex({1}, {3}), postgres_replacement({2}, {1})"
