@@ -76,6 +76,7 @@ class Session:
             "prepared statement", SqlState.UNKNOWN_STATEMENT, SqlState.EXISTING_STATEMENT
         )
         runner.forget_statements = self._forget
+        runner.add_statement = self._add_statement
         self._skips = False
         """Whether messages are passed over until the client synchronizes."""
         self._limit: asyncio.Timeout | None = None
@@ -166,8 +167,8 @@ class Session:
 
     async def _run_whole(self, command: Command) -> None:
         """Run a statement, and send all that it gives."""
+        portal = await self._portal_of(command)
         async with self._limited():
-            portal = Portal(command)
             outcome = await self._runner.start(portal)
             rows = outcome.rows
             try:
@@ -175,8 +176,29 @@ class Session:
                     self._link.send(told_columns(rows.schema, ()))
                 await self._send(portal, None)
             finally:
-                if rows is not None and not isinstance(command, commands.FetchRows):
+                if rows is not None and not isinstance(portal.command, commands.FetchRows):
                     await rows.close()
+
+    async def _add_statement(self, command: commands.Prepare) -> None:
+        prepared = Prepared(command.question, command.types)
+        prepared.description = await self._runner.describe(command.question, prepared.declared)
+        self._prepared.put(command.name, prepared, len(command.question.text))
+
+    async def _portal_of(self, command: Command | None) -> Portal:
+        """Return a portal for a command without parameters. For EXECUTE, it runs the prepared statement."""
+        if not isinstance(command, commands.Execute):
+            return Portal(command)
+        self._runner.verify(command)
+        prepared = self._prepared.get(command.name)
+        if not isinstance(prepared.command, commands.Question):
+            raise PgsqlError(SqlState.NOT_SUPPORTED, "EXECUTE requires a prepared statement that is a query")
+        types = await self._parameter_types(prepared)
+        if len(types) != len(command.arguments):
+            message = f'wrong number of parameters for prepared statement "{command.name}": it has {len(types)}'
+            raise PgsqlError(SqlState.SYNTAX, message)
+        texts = [None if text is None else text.encode() for text in command.arguments]
+        parameters = await self._decoded(texts, types, [False] * len(types))
+        return Portal(prepared.command, parameters, declared=prepared.declared)
 
     async def _send(self, portal: Portal, most: int | None) -> None:
         """Send the rows of a statement that runs, at most so many, and say how it ended."""
@@ -214,17 +236,26 @@ class Session:
         if message.parameters:
             types = await self._parameter_types(prepared, len(message.parameters))
             formats = client.binary_flags(message.parameter_formats, len(message.parameters))
-            context = Context(self._runner.settings.time_zone, self._runner.settings.get("DateStyle") or "")
-            values = (
-                decode(value, type_of_oid(oid), is_binary=is_binary, context=context)
-                for value, oid, is_binary in zip(message.parameters, types, formats, strict=True)
-            )
-            parameters = await _without_blocking(lambda: list(values), size_bytes)
+            parameters = await self._decoded(message.parameters, types, formats)
         portal = Portal(prepared.command, parameters, message.result_formats, prepared.told, declared=prepared.declared)
+        if isinstance(prepared.command, commands.Execute):
+            size_bytes += sum(len(text or "") for text in prepared.command.arguments)
+            portal = await self._portal_of(prepared.command)
+            portal.formats, portal.told = message.result_formats, prepared.told
         if not message.portal:
             await self._runner.close_portal("")
         self._runner.add_portal(message.portal, portal, size_bytes)
         self._link.send(server.BOUND)
+
+    async def _decoded(
+        self, encoded: Sequence[bytes | None], types: Sequence[int], binary_flags: Sequence[bool]
+    ) -> list[object]:
+        context = Context(self._runner.settings.time_zone, self._runner.settings.get("DateStyle") or "")
+        values = (
+            decode(value, type_of_oid(oid), is_binary=is_binary, context=context)
+            for value, oid, is_binary in zip(encoded, types, binary_flags, strict=True)
+        )
+        return await _without_blocking(lambda: list(values), sum(4 + len(value or b"") for value in encoded))
 
     async def _parameter_types(self, prepared: Prepared, count: int | None = None) -> list[int]:
         """The type of each parameter: that of the client, or what the statement expects there.
@@ -261,6 +292,12 @@ class Session:
             assert prepared.description is not None, "its parameters are known"
             schema = prepared.description.schema
             schema = prepared.told.schema = with_open_scales(schema) if prepared.description.parameters else schema
+        elif isinstance(prepared.command, commands.Execute):
+            portal = await self._portal_of(prepared.command)
+            assert isinstance(portal.command, commands.Question), "EXECUTE runs only queries"
+            async with self._limited():
+                described = await self._runner.describe(portal.command, portal.declared)
+            schema = prepared.told.schema = with_open_scales(described.schema)
         else:
             schema = await self._runner.schema_of(Portal(prepared.command))
         self._link.send(server.NO_ROWS if schema is None else told_columns(schema, ()))

@@ -19,7 +19,7 @@ from dsdbd.sql.answer import SqlError
 from dsdbd.sql.catalog.settings import canonical_name
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from dsdbd.pgsql.access import Login
     from dsdbd.pgsql.questions import Questions
@@ -98,6 +98,8 @@ class StatementRunner:
         self.portals: Shelf[Portal] = Shelf("portal", SqlState.UNKNOWN_CURSOR, SqlState.EXISTING_CURSOR)
         self.forget_statements: Callable[[str | None], None] = lambda _: None
         """Forgets the prepared statement of a name, or all."""
+        self.add_statement: Callable[[commands.Prepare], Awaitable[None]] | None = None
+        """Checks and stores the statement of a PREPARE command."""
 
     def verify(self, command: Command | None) -> None:
         """Raise PgsqlError if the login has expired, or if the transaction has failed and ``command`` continues it."""
@@ -310,6 +312,9 @@ class StatementRunner:
                 self.forget_statements(None)
                 await self._close_cursor(None)
                 return "DISCARD ALL"
+            case commands.Prepare() if self.add_statement is not None:
+                await self.add_statement(command)
+                return "PREPARE"
             case commands.Deallocate(name):
                 self.forget_statements(name)
                 return "DEALLOCATE" if name is not None else "DEALLOCATE ALL"

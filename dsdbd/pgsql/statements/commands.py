@@ -64,6 +64,21 @@ class Show(msgspec.Struct, frozen=True):
     question: Question
 
 
+class Prepare(msgspec.Struct, frozen=True):
+    """Name a query. ``types`` has the OIDs of the parameter types that the statement declares."""
+
+    name: str
+    question: Question
+    types: tuple[int, ...] = ()
+
+
+class Execute(msgspec.Struct, frozen=True):
+    """Run a prepared statement. ``arguments`` has the text of each constant, or None for NULL."""
+
+    name: str
+    arguments: tuple[str | None, ...] = ()
+
+
 class Deallocate(msgspec.Struct, frozen=True):
     """Forget a prepared statement; None for all."""
 
@@ -121,6 +136,8 @@ Command = (
     | SetConfig
     | ResetAll
     | Show
+    | Prepare
+    | Execute
     | Deallocate
     | DeclareCursor
     | FetchRows

@@ -9,6 +9,7 @@ from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
 from dsdbd.pgsql.statements import commands
 from dsdbd.pgsql.statements.commands import Command, Question
 from dsdbd.pgsql.statements.copy_statement import parse_copy
+from dsdbd.pgsql.statements.prepared_statement import parse_execute, parse_prepare
 from dsdbd.pgsql.statements.set_config import parse_set_config
 from dsdbd.pgsql.statements.tokens import END, TokenReader, divide
 from dsdbd.sql.catalog.names import quoted
@@ -21,7 +22,7 @@ _WRITES = re.compile(
     r"alter|analyze|cluster|comment|create|delete|do|drop|grant|import|insert|lock|merge|reassign|refresh|reindex|revoke"
     r"|security|truncate|update|vacuum"
 )
-_UNKNOWN = frozenset(("prepare", "execute", "notify", "call"))
+_UNKNOWN = frozenset(("notify", "call"))
 """Words of PostgreSQL that have no meaning here."""
 _MODES = (
     *("isolation", "level", "serializable", "repeatable", "read", "committed", "uncommitted"),
@@ -60,6 +61,8 @@ def _statement(text: str, reader: TokenReader, end: int) -> Command:
             return _show(reader, Question(text[start:end], start))
         if word == "declare":
             return _declare(reader, text, end)
+        if word == "prepare":
+            return parse_prepare(reader, text, end)
         if word == "copy":
             return parse_copy(reader, text)
         writes = _WRITES.fullmatch(word) is not None
@@ -267,6 +270,7 @@ _READERS: dict[str, Callable[[TokenReader], Command]] = {
     "reset": _reset,
     "discard": _discard,
     "deallocate": _deallocate,
+    "execute": parse_execute,
     "close": _close,
     "fetch": _fetch(is_move=False),
     "move": _fetch(is_move=True),

@@ -99,6 +99,16 @@ def test_session_details(session: psycopg.Connection[Any]) -> None:
         session.execute("FETCH BACKWARD 1 c")
 
 
+def test_execute_in_the_extended_protocol(session: psycopg.Connection[Any]) -> None:
+    session.execute("PREPARE later AS SELECT count(*) FROM cpu WHERE v > $1", binary=True)
+    assert session.execute("EXECUTE later (0.5)", binary=True).fetchall() == [(2,)]
+    session.pgconn.prepare(b"outer", b"EXECUTE later (1)")
+    assert session.pgconn.describe_prepared(b"outer").ftype(0) == 20
+    assert session.pgconn.exec_prepared(b"outer", []).get_value(0, 0) == b"0"
+    with pytest.raises(errors.ReadOnlySqlTransaction):
+        session.execute("PREPARE writes AS DELETE FROM cpu")
+
+
 def test_unit_of_date_part_is_a_parameter(session: psycopg.Connection[Any]) -> None:
     session.pgconn.prepare(b"part", b"SELECT date_part($1, TIMESTAMP '1970-01-01 02:00:00.5')")
     described = session.pgconn.describe_prepared(b"part")
