@@ -39,6 +39,9 @@ if TYPE_CHECKING:
     from dsdbd.sql.worker.daemon_link import DaemonLink
     from dsdbd.sql.worker.instance import Instance, Parameters
 
+_FIRST_TABLE = re.compile(r'\b(?:FROM|from) "?((?!time\b)\w++)"?+(?![.()])')
+"""A guess, for a lookup that overlaps with parsing. A wrong guess has no effect on the result."""
+_MAX_GUESSED_CHARS = 2_000
 _VIEW_SCHEMA = re.compile(rf"\b{SCHEMA_PREFIX}\d+\.")
 
 
@@ -117,10 +120,11 @@ class Binder:
         self._instance = instance
         self._daemon = daemon
         self._client = client
-        self._found: dict[tuple[str, ...], protocol.FoundTable | None] = {}
 
     def bind(self, text: str, parameters: Parameters = ()) -> BoundStatement:
         """Return the statement with views for its tables, and with casts that are wide enough for the parameters."""
+        guess = _FIRST_TABLE.search(text, 0, _MAX_GUESSED_CHARS)
+        self._daemon.prefetch_tables([(guess[1],)] if guess and self._instance.has_view(guess[1]) else [])
         explain, query = split_explain(text)
         translation = None
         if self._client.dialect == "postgresql":
@@ -140,16 +144,10 @@ class Binder:
         return bound
 
     def _find_one(self, path: tuple[str, ...]) -> protocol.FoundTable:
-        (found,) = self.find([path])
+        (found,) = self._daemon.find_tables([path])
         if found is None:
             raise self._missing(TableName(path, 0), 0)
         return found
-
-    def find(self, paths: Sequence[tuple[str, ...]]) -> list[protocol.FoundTable | None]:
-        """Return the table for each name, or None if it does not exist."""
-        missing = [path for path in dict.fromkeys(paths) if path not in self._found]
-        self._found.update(zip(missing, self._daemon.find_tables(missing), strict=True))
-        return [self._found[path] for path in paths]
 
     def _with_exact_names(self, bound: BoundStatement) -> BoundStatement:
         """Return the statement in which a column name refers to the column with exactly that spelling.
@@ -207,7 +205,7 @@ class Binder:
         tables: list[BoundTable] = []
         edits: list[Edit] = []
         views: dict[tuple[str, ...], str] = {}
-        for name, found in zip(names, self.find([name.path for name in names]), strict=True):
+        for name, found in zip(names, self._daemon.find_tables([name.path for name in names]), strict=True):
             if found is None and name.may_be_setting:
                 continue
             if found is None:
@@ -237,7 +235,7 @@ class Binder:
             token = next(source.tokens(name.start), None)
             # PostgreSQL folds the unquoted name of a CTE, so a quoted lowercase name is likely to mean the CTE.
             if token is not None and token.kind is Kind.NAME and name.path[0] != name.path[0].lower():
-                (found,) = self.find([name.path])
+                (found,) = self._daemon.find_tables([name.path])
                 if found is not None and found.name == name.path[0]:
                     yield name
 

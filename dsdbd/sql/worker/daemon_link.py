@@ -31,6 +31,9 @@ class DaemonLink:
         self._lock = threading.Lock()
         self._scans = itertools.count()
         self._is_open = False
+        self._tables: dict[tuple[str, ...], protocol.FoundTable | None] = {}
+        """The tables that the current statement has looked up."""
+        self._awaited: list[tuple[str, ...]] = []
         self.limit: LimitPushdown | None = None
         """The rows that are sufficient for the statement's only table."""
         self.failure: Exception | None = None
@@ -39,15 +42,29 @@ class DaemonLink:
     def begin_statement(self) -> None:
         """Forget the previous statement and accept requests."""
         self.limit, self.failure, self._is_open = None, None, True
+        self._tables = {}
 
     def end_statement(self) -> None:
         """Wait for a request in progress and reject further requests, which the daemon would no longer read."""
         with self._lock:
             self._is_open = False
+            self._receive_awaited()
+
+    def prefetch_tables(self, paths: Sequence[tuple[str, ...]]) -> None:
+        """Let the daemon look up tables while the worker parses. A failure is ignored until the table is needed."""
+        if paths:
+            with self._lock:
+                self._awaited = list(paths)
+                self._channel.send(protocol.FindTables(self._awaited))
 
     def find_tables(self, paths: Sequence[tuple[str, ...]]) -> list[protocol.FoundTable | None]:
         """Return the table for each name, or None if it does not exist."""
-        return self._request(protocol.FindTables(list(paths)), protocol.Tables)[0].tables if paths else []
+        with self._lock:
+            self._receive_awaited()
+        if missing := [path for path in dict.fromkeys(paths) if path not in self._tables]:
+            found = self._request(protocol.FindTables(missing), protocol.Tables)[0].tables
+            self._tables.update(zip(missing, found, strict=True))
+        return [self._tables[path] for path in paths]
 
     def catalog(self, *, with_tables: bool) -> protocol.Catalog:
         """Return the objects that the user may see."""
@@ -83,8 +100,16 @@ class DaemonLink:
         with self._lock:
             if not self._is_open:
                 raise RequestFailed
+            self._receive_awaited()
             self._channel.send(request)
             response, payload = self._channel.receive()
         if not isinstance(response, kind):
             raise RequestFailed
         return response, payload
+
+    def _receive_awaited(self) -> None:
+        if self._awaited:
+            paths, self._awaited = self._awaited, []
+            response, _ = self._channel.receive()
+            if isinstance(response, protocol.Tables):
+                self._tables.update(zip(paths, response.tables, strict=True))

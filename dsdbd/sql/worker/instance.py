@@ -71,7 +71,7 @@ class Instance:
         self._parser = self._connection.cursor()
         self._parse_cached = functools.lru_cache(_MAX_CACHED_STATEMENTS)(functools.partial(parse, self._parser))
         self._numbers = itertools.count()
-        self._views: dict[Hashable, str] = {}
+        self._views: dict[tuple[Hashable, ...], str] = {}
         """The schema of each view by its key, the least recently used first."""
 
     def parse(self, text: str) -> Statement:
@@ -98,8 +98,8 @@ class Instance:
         Each view has its own schema, so that it can have the ``name`` that the statement uses, whatever that is.
         ``columns`` maps the column names of the table to the column names of the view.
         """
-        key = name, key, *columns.items()
-        schema = self._views.pop(key, None)
+        full_key = name, key, *columns.items()
+        schema = self._views.pop(full_key, None)
         if schema is None:
             schema = f"{SCHEMA_PREFIX}{next(self._numbers)}"
             self._connection.register(schema, table())
@@ -108,8 +108,12 @@ class Instance:
                 f"CREATE SCHEMA {schema}; "  # noqa: S608 - all names are quoted
                 f"CREATE VIEW {schema}.{quoted(name)} AS SELECT {selected} FROM temp.main.{schema}"
             )
-        self._views[key] = schema
+        self._views[full_key] = schema
         return f"{schema}.{quoted(name)}"
+
+    def has_view(self, name: str) -> bool:
+        """Return whether a recent statement has read a table of this name."""
+        return any(key[0] == name for key in reversed(self._views))
 
     def drop_old_views(self) -> None:
         """Limit the number of cached views. Call it between statements."""

@@ -188,5 +188,13 @@ def test_explain(node, prefix):
     assert ask(node, text, db="d").json["position"] == text.index("nix") + 1
 
 
+def test_prefetched_table_does_not_affect_statements_that_do_not_read_it(node):
+    assert result(node, "SELECT n FROM floor")[1] == [[1]]
+    assert "syntax error" in ask(node, "SELECT n FROM floor WHERE", db="d").json["error"]
+    assert result(node, "SELECT 'n FROM floor ' AS s", "main")[1] == [["n FROM floor "]]
+    assert "does not exist" in ask(node, "SELECT n FROM floor", db="main").json["error"]
+    assert result(node, "SELECT temp FROM floor")[1] == [[20]]
+
+
 def test_row_size_limit(node):
     assert "limit of 64 MB" in ask(node, "SELECT repeat('x', 68000000 + range) FROM range(1)").json["error"]
