@@ -148,6 +148,8 @@ def test_service_from_start_to_reinstallation(installed_package: InstalledPackag
     second = installed_package.pid()
     assert daemon_pids() == [second]
     assert second != first
+    # An SQL worker process has to find the bundled libraries.
+    assert "42" in run("dsdb", "-host", "127.0.1.1", "-execute", "sql SELECT 6 * 7").stdout
 
     # Installing over a running service keeps edited files, and restarts it on the new files if the policy allows.
     with policy(101):

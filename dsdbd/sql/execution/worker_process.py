@@ -49,7 +49,7 @@ class WorkerProcess:
             arguments = [VERSION, str(theirs.fileno()), str(os.getpid()), setup.temp_dir, *map(str, hidden)]
             try:
                 self._process = subprocess.Popen(  # noqa: S603 - a fixed program
-                    [sys.executable, "-P", "-m", "dsdbd.sql.worker", *arguments],
+                    [sys.executable, *_interpreter_options(), "-m", "dsdbd.sql.worker", *arguments],
                     stdin=subprocess.DEVNULL,
                     pass_fds=[theirs.fileno()],
                     env=_environment(setup.temp_dir),
@@ -134,8 +134,15 @@ class WorkerProcess:
         )
 
 
+def _interpreter_options() -> list[str]:
+    """Return the daemon's own restrictions. With them, the Debian package ignores the system's Python packages."""
+    flags = {"-S": sys.flags.no_site, "-s": sys.flags.no_user_site, "-B": sys.flags.dont_write_bytecode}
+    return ["-P", *(option for option, is_set in flags.items() if is_set)]
+
+
 def _environment(temp_dir: str) -> dict[str, str]:
-    inherited = {name: value for name, value in os.environ.items() if not name.startswith(_PRIVATE_VARIABLES)}
+    ignored = (*_PRIVATE_VARIABLES, "PYTHON") if sys.flags.ignore_environment else _PRIVATE_VARIABLES
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith(ignored)}
     return inherited | {
         # The worker has to import the same code as the daemon.
         "PYTHONPATH": os.pathsep.join(str(Path(entry).absolute()) for entry in sys.path),
