@@ -32,14 +32,13 @@ class RowBatches(msgspec.Struct, frozen=True):
         return sum(batch.num_rows for batch in self.batches)
 
 
-def scan_batches(
+def scan_every_row(
     plan: SelectPlan, source: tuple[str, str], readers: Sequence[ShardReader], cancelled: Callable[[], bool]
-) -> Iterator[Any]:
-    """Every row of a plan's measurements in these shards, also those without a value in its columns.
+) -> Iterator[ScannedRows]:
+    """Yield every row of a plan's measurements in these shards, including rows without a value in its columns.
 
     Raises QueryCancelled.
     """
-    names = [TIME, *(str(at) for at in range(len(plan.refs)))]
     for measurement in [one for of in plan.sources if (of.database, of.policy) == source for one in of.measurements]:
         for reader in readers:
             within = reader.between(plan.min_ns, plan.max_ns)
@@ -48,9 +47,18 @@ def scan_batches(
             for rows in ScannedRows.read(plan, measurement, within, plan.min_ns, plan.max_ns, every_row=True):
                 if cancelled():
                     raise QueryCancelled("query interrupted")
-                columns = [rows.column(ref) for ref in plan.refs]
-                arrays = [column.values if is_dictionary(column) else column.to_arrow() for column in columns]
-                yield pa.RecordBatch.from_arrays([pa.array(rows.time_ns), *arrays], names=names)
+                yield rows
+
+
+def scan_batches(
+    plan: SelectPlan, source: tuple[str, str], readers: Sequence[ShardReader], cancelled: Callable[[], bool]
+) -> Iterator[Any]:
+    """Yield the rows of ``scan_every_row`` as record batches. Raises QueryCancelled."""
+    names = [TIME, *(str(at) for at in range(len(plan.refs)))]
+    for rows in scan_every_row(plan, source, readers, cancelled):
+        columns = [rows.column(ref) for ref in plan.refs]
+        arrays = [column.values if is_dictionary(column) else column.to_arrow() for column in columns]
+        yield pa.RecordBatch.from_arrays([pa.array(rows.time_ns), *arrays], names=names)
 
 
 def read_batches(

@@ -14,6 +14,7 @@ from dsdbd.query.execution.aggregate_scan import aggregate_every_row, aggregate_
 from dsdbd.query.execution.aggregate_state import AggregateStates
 from dsdbd.query.execution.partial_result import PartialCollector, PartialResult
 from dsdbd.query.execution.raw_points import raw_point_table
+from dsdbd.query.execution.row_batches import scan_every_row
 from dsdbd.query.execution.scan import ScannedRows
 from dsdbd.query.logical_plan import MeasurementPlan, SelectPlan, predicate_from_wire
 from dsdbd.query.plan.subquery_scope import read_range
@@ -111,15 +112,8 @@ def run_aggregates(
     The state ``n`` is the row count of each group, so the plan needs no calls. Raises like ``run_partial``.
     """
     collected = PartialCollector(plan, most_rows)
-    for measurement in _measurements(plan, source):
-        for reader in readers:
-            within = reader.between(plan.min_ns, plan.max_ns)
-            if within is None:
-                continue
-            for rows in ScannedRows.read(plan, measurement, within, plan.min_ns, plan.max_ns, every_row=True):
-                if cancelled():
-                    raise QueryCancelled("query interrupted")
-                collected.add(aggregate_every_row(plan, rows), [])
+    for rows in scan_every_row(plan, source, readers, cancelled):
+        collected.add(aggregate_every_row(plan, rows), [])
     return collected.result()
 
 
