@@ -28,8 +28,7 @@ _SPOOL_AFTER_S = 1.0
 _CANCEL_AFTER_S = 5.0
 _PAUSED = (
     "the statement was cancelled because its client stopped reading while other statements were waiting, and the "
-    "rest of "
-    "its result is too large to buffer; read the result without pauses, or raise [sql] max-concurrent-queries"
+    "rest of its result is too large to buffer; read the result without pauses, or raise [sql] max-concurrent-queries"
 )
 
 

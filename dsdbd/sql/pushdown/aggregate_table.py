@@ -19,7 +19,7 @@ from dsdbd.sql.tables.dataset import TIMESTAMP, Measurement, ScannedDataset, sca
 from dsdbd.sql.tables.filter_pushdown import MICROSECOND_NS, ScanFilter, TableColumn, scan_filter
 from dsdbd.sql.tables.table import Column, MeasurementTable, ReadRows
 
-ReadAggregates: TypeAlias = Callable[[Measurement, SelectPlan], PartialResult | None]
+ReadAggregates: TypeAlias = Callable[[SelectPlan], PartialResult | None]
 _TIME = Column(BUCKET, TableColumn("time"), TIMESTAMP, None)
 
 
@@ -81,7 +81,7 @@ class AggregateTable(ScannedDataset):
         keys = [column.source for column in columns if not column.state]
         result = None
         if found.is_exact and all(key.role.role == "tag" for key in keys):
-            result = self._read(self._measurement, self._plan(found, keys))
+            result = self._read(self._plan(found, keys))
         if result is None or not (result.states is None or self._is_exact(result.states)):
             for batch in self._points.batches(names, expression):
                 arrays = [_of_points(column, batch[name]) for column, name in zip(columns, names, strict=True)]

@@ -20,7 +20,7 @@ from dsdbd.sql.tables.filter_pushdown import MICROSECOND_NS, TableColumn, scan_f
 _TAG = pa.dictionary(pa.int32(), pa.string())
 
 
-ReadRows: TypeAlias = Callable[[Measurement, SelectPlan], Iterator[Any]]
+ReadRows: TypeAlias = Callable[[SelectPlan], Iterator[Any]]
 
 
 class Column(msgspec.Struct, frozen=True):
@@ -37,11 +37,6 @@ class Column(msgspec.Struct, frozen=True):
         if self.ref is None:
             return self.role.role
         return f"{self.ref.name}::{self.ref.type}" if self.role.role == "typed" else self.ref.name
-
-    @property
-    def value_type(self) -> Any:
-        """The Arrow type of a single value."""
-        return pa.string() if self.type == _TAG else self.type
 
 
 def columns_of(
@@ -147,7 +142,7 @@ class MeasurementTable(ScannedDataset):
         refs = {name: ref for name in every if (ref := self._columns[name].ref) is not None}
         plan = msgspec.structs.replace(scan_plan(self._measurement, found), refs=list(refs.values()))
         places = {name: number for number, name in enumerate(refs, 1)}
-        for batch in self._read(self._measurement, plan):
+        for batch in self._read(plan):
             arrays = [self._array(name, batch, places) for name in every]
             rows = pa.RecordBatch.from_arrays(arrays, names=every)
             if not found.is_exact:

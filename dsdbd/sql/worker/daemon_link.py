@@ -14,7 +14,6 @@ if TYPE_CHECKING:
 
     from dsdbd.query import PartialResult, SelectPlan
     from dsdbd.sql.pushdown.limit_pushdown import LimitPushdown
-    from dsdbd.sql.tables.dataset import Measurement
 
 _Response = TypeVar("_Response")
 
@@ -70,7 +69,7 @@ class DaemonLink:
         """Return the objects that the user may see."""
         return self._request(protocol.ListCatalog(with_tables), protocol.Catalog)[0]
 
-    def read_rows(self, _: Measurement, plan: SelectPlan) -> Iterator[Any]:
+    def read_rows(self, plan: SelectPlan) -> Iterator[Any]:
         """Yield the rows of a plan as record batches."""
         scan = next(self._scans)
         request: protocol.Request = protocol.OpenScan(scan, encode_plan(self.limit.apply(plan) if self.limit else plan))
@@ -82,7 +81,7 @@ class DaemonLink:
                 return
             request = protocol.ContinueScan(scan)
 
-    def read_aggregates(self, _: Measurement, plan: SelectPlan) -> PartialResult | None:
+    def read_aggregates(self, plan: SelectPlan) -> PartialResult | None:
         """Return the partial result of a plan, or None if the owners cannot compute it."""
         payload = self._request(protocol.ReadAggregates(encode_plan(plan)), protocol.Aggregates)[1]
         return decode_partial(plan, bytes(payload)) if len(payload) else None

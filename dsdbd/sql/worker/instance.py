@@ -14,6 +14,7 @@ import msgspec
 from dsdbd.sql.answer import SqlError
 from dsdbd.sql.catalog.formatting.macros import add_formatting_functions
 from dsdbd.sql.catalog.functions import DEFINITIONS
+from dsdbd.sql.catalog.names import string_literal
 from dsdbd.sql.statements.statement import quoted
 from dsdbd.sql.worker.dialect import prepare_connection
 from dsdbd.sql.worker.duckdb_errors import sql_error
@@ -82,14 +83,13 @@ class Instance:
         """Return the name that DuckDB gives to the result column of a parsed expression without an alias."""
         (statement,) = self.parse("SELECT 1").tree["statements"]
         tree = {"statements": [{**statement, "node": {**statement["node"], "select_list": [expression]}}]}
-        found = self._parser.execute("SELECT json_deserialize_sql(?)", [msgspec.json.encode(tree).decode()]).fetchall()
-        return str(found[0][0]).removeprefix("SELECT ")
+        return self.unparse(tree).removeprefix("SELECT ")
 
     def set_time_zone(self, name: str) -> None:
         """Set the time zone of the following statements. Raises SqlError."""
         if name != self.time_zone:
             with sql_error(""):
-                self._connection.execute("SET TimeZone = '" + name.replace("'", "''") + "'")
+                self._connection.execute(f"SET TimeZone = {string_literal(name)}")
             self.time_zone = name
 
     def view(self, name: str, key: Hashable, columns: Mapping[str, str], table: Callable[[], Any]) -> str:

@@ -42,10 +42,10 @@ def run(shards: list[ShardSet], text: str, *, owners_can: bool) -> tuple[list[An
     """Return the rows of a rewritten statement, and whether it read single points."""
     scans: list[SelectPlan] = []
 
-    def read_aggregates(_: Measurement, plan: SelectPlan) -> PartialResult | None:
+    def read_aggregates(plan: SelectPlan) -> PartialResult | None:
         return run_aggregates(plan, PLACE, shards, bool) if owners_can else None
 
-    def read_rows(_: Measurement, plan: SelectPlan) -> Iterator[Any]:
+    def read_rows(plan: SelectPlan) -> Iterator[Any]:
         scans.append(plan)
         return scan_batches(plan, PLACE, shards, bool)
 
