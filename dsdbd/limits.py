@@ -277,6 +277,8 @@ MAX_RESTORE_BYTES_HELD = 256 << 20
 """Bodies of restores that one node holds at the same time; above it a request is refused with 503 and repeated."""
 
 # --- storage
+MIN_MEMORY_BYTES = 192 << 20
+"""Smallest memory budget of a node. An idle daemon needs about half of it."""
 LATE_BATCH_NS = 3_600 * 10**9
 """Time a batch may take from its coordinator to a replica: far more than any time-out, or the error of synchronized
 clocks. A tombstone is not purged earlier, because a batch that is older than the deletion may still arrive."""

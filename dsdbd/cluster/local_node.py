@@ -14,6 +14,7 @@ from dsdbd.cluster.shard_map import ShardMap
 from dsdbd.cluster.statistics import Statistics
 from dsdbd.meta.identity import Phase, save_identity
 from dsdbd.system.loop_lag import LoopLag
+from dsdbd.system.memory_budget import MemoryBudget
 
 if TYPE_CHECKING:
     from dsdbd.cluster.join_progress import JoinProgress
@@ -66,10 +67,11 @@ class LocalNode(msgspec.Struct, dict=True):
     loop_lag: LoopLag = msgspec.field(default_factory=LoopLag)
 
     def __post_init__(self) -> None:
-        """Note the start of the process, and index the shards."""
+        """Note the start of the process, derive the memory budget, and index the shards."""
         self.started_ns = self.clock.now_ns()
         self._started_s = time.monotonic()
         self._saving_identity = asyncio.Lock()
+        self.memory = MemoryBudget(self.config.data.max_memory_bytes)
         self.shards = ShardMap(self.metadata, lambda: self.data_id)
         self.metadata.on_change(lambda state: self.peers.security.follow(state.feature_level))
 

@@ -10,7 +10,7 @@ import msgspec
 from dsdbd.config.line_numbers import KeyPath
 from dsdbd.config.schema.sections import Config
 from dsdbd.config.values import format_duration
-from dsdbd.limits import MAX_ZONE_CHARACTERS
+from dsdbd.limits import MAX_ZONE_CHARACTERS, MIN_MEMORY_BYTES
 from dsdbd.text.bucket_address import is_bucket, parse_bucket
 from dsdbd.text.typed_text import first_invisible
 
@@ -78,6 +78,11 @@ def _tls(config: Config) -> Iterator[BrokenRule]:
 
 def _sizes(config: Config) -> Iterator[BrokenRule]:
     data = config.data
+    if 0 < data.max_memory_bytes < MIN_MEMORY_BYTES:
+        yield BrokenRule(
+            (_key("data", "max-memory"),),
+            f'a node needs at least "{MIN_MEMORY_BYTES >> 20}m"; a number without a unit means bytes',
+        )
     if data.cache_snapshot_memory_size_bytes > data.cache_max_memory_size_bytes:
         yield BrokenRule(
             (_key("data", "cache-snapshot-memory-size"), _key("data", "cache-max-memory-size")),

@@ -12,10 +12,11 @@ import resource
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from dsdbd.system.memory import memory_bytes
+from dsdbd.system.control_group import usable_cpus
+from dsdbd.system.memory_budget import available_memory
 
 _MOUNTS = Path("/proc/self/mountinfo")
-_QUOTA = Path("/sys/fs/cgroup/cpu.max")
+
 _OCTAL = re.compile(r"\\([0-7]{3})")
 _CLOCK_ERROR = 5
 """What ``adjtimex`` answers where nothing keeps the clock right."""
@@ -38,15 +39,6 @@ class FileSystem(NamedTuple):
     kind: str
     source: str
     mount_point: Path
-
-
-def processors(quota: Path = _QUOTA) -> float:
-    """Processors that this process may use: fewer than the machine has where a container has a limit."""
-    usable = float(len(os.sched_getaffinity(0)))
-    with contextlib.suppress(OSError, ValueError):
-        share_us, period_us = quota.read_text().split()
-        return min(usable, int(share_us) / int(period_us))
-    return usable
 
 
 def file_system(path: Path, mounts: Path = _MOUNTS) -> FileSystem:
@@ -84,10 +76,10 @@ def machine_facts() -> dict[str, Any]:
         "libc": " ".join(platform.libc_ver()),
         "processors": {
             "machine": os.cpu_count(),
-            "usable": processors(),
+            "usable": usable_cpus(),
             "model": _first_value("/proc/cpuinfo", "model name"),
         },
-        "memory_bytes": memory_bytes(),
+        "memory_bytes": available_memory()[0],
         "memory": _memory(),
         "load": os.getloadavg(),
         "clock_is_kept": clock_is_kept(),

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -11,6 +10,7 @@ from dsdbd.coordinator.writes.consistency import timeout_message
 from dsdbd.errors import OutcomeUnknown
 from dsdbd.meta.commands import CreateDatabase
 from dsdbd.model.line_protocol.parser import IS_COMPILED
+from dsdbd.system.control_group import cpu_count
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -26,7 +26,7 @@ INLINE_BYTES = 4 << 10
 """Bodies up to this size are decoded on the event loop: in less than a millisecond, without a change of threads."""
 INLINE_COMPILED_BYTES = 64 << 10 if IS_COMPILED else INLINE_BYTES
 """The same for those that a compiled reader decodes. Bodies that arrive together then share a sync."""
-_THREADS = max(2, os.cpu_count() or 1)
+_THREADS = max(2, cpu_count())
 """Threads that decode; more of them than cores would only compete for the interpreter."""
 
 

@@ -17,14 +17,12 @@ from dsdbd.storage import Store, StoreSettings
 from dsdbd.storage.segment.format import FIRST_FORMAT, FORMAT
 from dsdbd.system import service_manager
 from dsdbd.system.clock import until_beat_s
-from dsdbd.system.memory import memory_bytes
+from dsdbd.system.memory_budget import Share
 
 if TYPE_CHECKING:
     from dsdbd.coordinator.services import Services
 
 log = structlog.get_logger("daemon")
-_READ_CACHE_PARTS = 4
-"""The cache of columns takes at most this part of the memory: the rest is for points, answers and other programs."""
 _LOOK_FOR_DISK_S = 1.0
 _COUNT_EVERY_S = 60.0
 """How often the marks of the directories are renewed; by them an older copy of a directory is recognized."""
@@ -67,7 +65,7 @@ async def open_store(services: Services) -> None:
         full_merge_age_s=config.data.compact_full_write_cold_duration_s,
         merge_files=config.data.compact_min_file_count,
         merge_bytes_per_s=config.data.compact_throughput_bytes,
-        read_cache_bytes=min(config.data.read_cache_size_bytes, memory_bytes() // _READ_CACHE_PARTS),
+        read_cache_bytes=min(config.data.read_cache_size_bytes, node.memory.limit_bytes(Share.CACHES, 0.6)),
         reserve_bytes=config.data.reserve_bytes,
     )
     store = Store(
@@ -78,6 +76,7 @@ async def open_store(services: Services) -> None:
         on_problem=lambda problem: log.warning("storage problem", problem=problem),
         on_damaged=damaged,
         disks=node.disks,
+        memory=node.memory,
         late_ns=services.grace.machine_grace_ns,
         file_format=file_format,
         settled=repair.settled_tombstone_version,

@@ -38,6 +38,7 @@ from dsdbd.storage.wal.log import LogWriter, is_disk_full, log_files, remove_bef
 from dsdbd.system import durable_files
 from dsdbd.system.free_space import Disks
 from dsdbd.system.memory import return_freed_memory
+from dsdbd.system.memory_budget import MemoryBudget
 
 _MAX_PROBLEMS = 100
 """Sentences kept for problems(); the oldest are dropped, they are in the daemon's log as well."""
@@ -69,13 +70,12 @@ class Store:
         settled: Callable[[int], int] | None = None,
         disks: Disks | None = None,
         file_format: Callable[[], int] = lambda: FORMAT,
+        memory: MemoryBudget | None = None,
     ) -> None:
         """No file is touched before ``open``.
 
-        ``on_fatal`` is called once, from a thread of the store, when the log failed and the process must stop.
-        ``on_problem`` gets each sentence that problems() also shows. ``on_damaged`` gets the id of each shard that has
-        lost rows to a damaged file, from any thread.
-
+        Any thread may call ``on_fatal`` (once, when the WAL failed and the process must stop), ``on_problem`` (with
+        each message of problems()) and ``on_damaged`` (with the ID of a shard that lost rows to a corrupt file).
         ``late_ns`` says how long after its version a batch may arrive. ``settled`` gives, by shard id, the version up
         to which all owners have the same writes; tombstones of greater versions are kept. None: there is no other
         owner. ``disks`` knows the free space of ``data`` and ``wal``; without it the store finds out itself.
@@ -84,6 +84,7 @@ class Store:
         self._data_dir = data_dir
         self._wal_dir = wal_dir
         self._settings = settings = settings or StoreSettings()
+        self._memory = memory or MemoryBudget()
         self._on_problem = on_problem
         self._disks = disks or Disks({"data": data_dir, "wal": wal_dir}, settings.reserve_bytes)
         self._cache = ColumnCache(settings.read_cache_bytes)

@@ -1,14 +1,10 @@
-"""Memory that this process may use, and how it keeps it."""
+"""Measures the memory of the host and of processes, and tunes the allocator."""
 
 from __future__ import annotations
 
-import contextlib
 import ctypes
 import os
 from pathlib import Path
-
-_CONTROL_GROUP = Path("/proc/self/cgroup")
-_LIMITS = Path("/sys/fs/cgroup")
 
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
 """Parameters of ``mallopt`` in the C library."""
@@ -37,14 +33,9 @@ def return_freed_memory() -> None:
         trim(0)
 
 
-def memory_bytes(control_group: Path = _CONTROL_GROUP, limits: Path = _LIMITS) -> int:
-    """Memory of the machine, or less where a container or the service manager has a limit."""
-    total = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-    with contextlib.suppress(OSError, ValueError):
-        group = control_group.read_text().rpartition("0::/")[2].partition("\n")[0]
-        # Without a limit the file has the word "max".
-        return min(total, int((limits / group / "memory.max").read_text()))
-    return total
+def physical_memory_bytes() -> int:
+    """Return the memory of the host."""
+    return os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
 
 
 def private_memory_bytes(pid: int) -> int:

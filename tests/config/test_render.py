@@ -35,6 +35,7 @@ _WITHIN_RULES = {
     ("hinted-handoff", "retry-max-interval"): ["1m", "3h"],
     ("cluster", "zone"): ["", "a", "Halle 7 ü"],
     ("backup", "destination"): ["", "/ü b", "s3://home/a?region=here"],
+    ("data", "max-memory"): [0, "512m"],
     ("data", "cache-snapshot-memory-size"): [1, "25m"],
     ("data", "cache-max-memory-size"): ["500m", "1g"],
     ("meta", "https-enabled"): [False],

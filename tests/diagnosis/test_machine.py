@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from dsdbd.diagnosis.machine import FileSystem, file_system, machine_facts, processors
+from dsdbd.diagnosis.machine import FileSystem, file_system, machine_facts
 
 _MOUNTS = """\
 22 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw
@@ -26,15 +26,6 @@ def test_the_last_mount_above_a_path_counts(tmp_path: Path, path: str, kind: str
     found = file_system(tmp_path / path, mounts)
     assert isinstance(found, FileSystem)
     assert (found.kind, found.source) == (kind, source)
-
-
-def test_a_container_may_have_a_part_of_a_processor(tmp_path: Path) -> None:
-    quota = tmp_path / "cpu.max"
-    whole = processors(quota)
-    quota.write_text("50000 100000\n")
-    assert processors(quota) == 0.5
-    quota.write_text("max 100000\n")
-    assert processors(quota) == whole >= 1
 
 
 def test_the_facts_have_a_kernel_and_memory() -> None:

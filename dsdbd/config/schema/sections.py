@@ -122,12 +122,16 @@ class DataConfig(msgspec.Struct, frozen=True, kw_only=True):
     query_log_enabled: Annotated[
         bool, boolean("query-log-enabled", True, "Log every statement, passwords removed."), RELOADED
     ]
+    max_memory_bytes: Annotated[
+        int,
+        size("max-memory", 0, "Memory budget of the node, with its SQL workers. 0: cgroup limit or physical memory."),
+    ]
     cache_max_memory_size_bytes: Annotated[
         int,
         size(
             "cache-max-memory-size",
             524_288_000,
-            "Unflushed points of one shard at which writes are refused. 0: no limit.",
+            "Unflushed points at which writes are rejected, within the memory budget. 0: only the budget applies.",
             least=1,
             zero_is_most=True,
         ),
@@ -186,7 +190,7 @@ class DataConfig(msgspec.Struct, frozen=True, kw_only=True):
         size(
             "read-cache-size",
             1 << 30,
-            "Decoded columns of files kept in memory for queries, at most a quarter of the memory.",
+            "Decoded columns that are cached for queries, within the memory budget.",
         ),
     ]
 

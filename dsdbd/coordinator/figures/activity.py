@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import time
 from collections import deque
 from typing import TYPE_CHECKING, NamedTuple
@@ -12,7 +11,7 @@ from dsdbd.cluster.membership.messages import NodeActivity, WriteRate
 from dsdbd.coordinator.figures.node_figures import memory_figures
 from dsdbd.coordinator.writes.recent_points import SLICE_S, SLICES
 from dsdbd.system.clock import until_beat_s
-from dsdbd.system.memory import memory_bytes
+from dsdbd.system.control_group import cpu_count
 
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
@@ -82,9 +81,9 @@ class Activity:
             writes=(last.writes - first.writes) / took_s,
             queries=(last.queries - first.queries) / took_s,
             processor=(last.processor_s - first.processor_s) / took_s,
-            processors=len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1,
+            processors=cpu_count(),
             memory_bytes=memory_figures()["Alloc"],
-            memory_total_bytes=memory_bytes(),
+            memory_total_bytes=self._node.memory.total_bytes,
             disk_free_bytes=free,
             disk_total_bytes=total,
             running=self._queries.stats()["queriesActive"],

@@ -13,6 +13,7 @@ from dsdbd.coordinator.statements.context import table_rows
 from dsdbd.meta.show_tables import duration_text
 from dsdbd.model.line_protocol.parser import IS_COMPILED
 from dsdbd.model.timestamps import format_rfc3339nano
+from dsdbd.system.control_group import cpu_count
 from dsdbd.version import INFLUXDB_VERSION, VERSION
 
 if TYPE_CHECKING:
@@ -45,7 +46,7 @@ def show_diagnostics(context: StatementContext, module: str | None) -> list[Seri
         "network": {"hostname": socket.gethostname()},
         "runtime": {
             "GOARCH": platform.machine(),
-            "GOMAXPROCS": os.cpu_count() or 1,
+            "GOMAXPROCS": cpu_count(),
             "GOOS": platform.system().lower(),
             "version": f"python{platform.python_version()}",
         },

@@ -9,25 +9,24 @@ from typing import TYPE_CHECKING
 
 from dsdb_cli.output.table import size_text
 from dsdbd.diagnosis.doctor.findings import Finding, Urgency, judged
-from dsdbd.diagnosis.machine import clock_is_kept, compiled_modules, processors
+from dsdbd.diagnosis.machine import clock_is_kept, compiled_modules
 from dsdbd.diagnosis.machine_config import is_of_service
-from dsdbd.system.memory import memory_bytes
+from dsdbd.limits import MIN_MEMORY_BYTES
+from dsdbd.system.control_group import usable_cpus
+from dsdbd.system.memory_budget import MemoryBudget
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from dsdbd.config import Config
 
-_PROGRAM_BYTES = 150 << 20
-"""A node that has just started, without a point."""
-_READ_CACHE_PARTS = 4
 _LEAST_FILES = 4096
 """A quarter is for the storage, whose queries open hundreds of segments; the others are connections."""
 
 
 def machine_findings(config: Config | None, pid: int | None) -> Iterator[Finding]:
     """``pid``: the running node, whose limits count; None where it does not run."""
-    count = processors()
+    count = usable_cpus()
     yield judged(
         "processors",
         f"{count:g}",
@@ -64,15 +63,13 @@ def machine_findings(config: Config | None, pid: int | None) -> Iterator[Finding
 
 
 def _memory(config: Config) -> Finding:
-    total = memory_bytes()
-    unflushed = config.data.cache_max_memory_size_bytes
-    needed = _PROGRAM_BYTES + unflushed + min(config.data.read_cache_size_bytes, total // _READ_CACHE_PARTS)
+    budget = MemoryBudget(config.data.max_memory_bytes)
     return judged(
         "memory",
-        size_text(total),
-        f"{size_text(needed)} by [data] cache-max-memory-size and read-cache-size",
-        "add memory, or lower [data] cache-max-memory-size: writes are refused sooner then, and the node is not killed",
-        urgency=Urgency.WARN if total < needed else None,
+        f"{size_text(budget.total_bytes)} ({budget.source})",
+        f"at least {size_text(MIN_MEMORY_BYTES)}",
+        "give the node more memory; with less, it rejects many requests and the kernel may kill it",
+        urgency=Urgency.WARN if budget.total_bytes < MIN_MEMORY_BYTES else None,
     )
 
 

@@ -15,12 +15,13 @@ from dsdbd.coordinator.statements.passwords import hash_password, verify_passwor
 from dsdbd.errors import Overloaded
 from dsdbd.http.auth.login_queue import LoginQueue, network_of
 from dsdbd.limits import MAX_CACHED_PASSWORD_CHECKS
+from dsdbd.system.control_group import cpu_count
 
 if TYPE_CHECKING:
     from dsdbd.http.auth.credentials import UserPassword
     from dsdbd.http.auth.login_queue import Sender
 
-_THREADS = max(1, min(2, (os.cpu_count() or 1) // 2))
+_THREADS = max(1, min(2, cpu_count() // 2))
 """A hash takes 50 ms of a core and 16 MB on purpose; clients that guess passwords must not occupy every core."""
 _MAX_WAIT_S = 30.0
 """Clients time out by then."""

@@ -12,8 +12,9 @@ import msgspec
 import structlog
 
 from dsdbd.sql.protocol import FunctionsSource, InstanceLimits, Ready, Setup
+from dsdbd.system.control_group import cpu_count
 from dsdbd.system.free_space import space_of
-from dsdbd.system.memory import memory_bytes
+from dsdbd.system.memory_budget import available_memory
 from dsdbd.system.service_settings import FILE_VARIABLE
 
 if TYPE_CHECKING:
@@ -99,12 +100,12 @@ def _read_functions(path: Path | None) -> FunctionsSource | None:
 
 def _limits(config: Config) -> InstanceLimits:
     sql = config.sql
-    total_memory_bytes = min(sql.max_memory_bytes, memory_bytes() // _MEMORY_SHARE)
+    total_memory_bytes = min(sql.max_memory_bytes, available_memory()[0] // _MEMORY_SHARE)
     # Half of the free space is left for points.
     total_temp_bytes = min(sql.max_temp_size_bytes, space_of(temp_root(config)).free // 2)
     share_bytes = total_memory_bytes // sql.max_concurrent_queries
     return InstanceLimits(
         memory_bytes=share_bytes,
-        threads=max(min((os.cpu_count() or 1) // 2, share_bytes // _MIN_BYTES_PER_THREAD), 1),
+        threads=max(min(cpu_count() // 2, share_bytes // _MIN_BYTES_PER_THREAD), 1),
         temp_bytes=total_temp_bytes // sql.max_concurrent_queries,
     )

@@ -1,0 +1,145 @@
+"""MemoryBudget: divides the memory of a node into shares, and detects when the node as a whole runs out of memory.
+
+Each consumer sizes itself by its share. Because these sizes are estimates, the budget also measures the memory that
+the node really uses. Above a first threshold, it asks the consumers to release memory. Above a second threshold, it is
+exhausted, and new work has to wait or is rejected.
+"""
+
+from __future__ import annotations
+
+import enum
+import os
+import threading
+import time
+from collections.abc import Callable
+
+from dsdbd.errors import Overloaded
+from dsdbd.limits import MIN_MEMORY_BYTES
+from dsdbd.system.control_group import memory_limit_bytes
+from dsdbd.system.memory import physical_memory_bytes, private_memory_bytes, return_freed_memory
+
+
+class Share(enum.StrEnum):
+    """A part of the budget. The value is the ``share`` label in the metrics."""
+
+    ROWS = "rows"
+    """Rows that are not flushed yet, and batches that wait for the WAL."""
+    REQUESTS = "requests"
+    """Request bodies, and batches on their way to replicas, hint queues and subscribers."""
+    COMPACTION = "compaction"
+    """The working memory of flushes and compactions."""
+    SERIES = "series"
+    """The series index."""
+    CACHES = "caches"
+    QUERIES = "queries"
+    """Intermediate results and buffered responses."""
+    SQL = "sql"
+    """The SQL worker processes."""
+
+
+_PERCENT = {
+    Share.ROWS: 15,
+    Share.REQUESTS: 10,
+    Share.COMPACTION: 10,
+    Share.SERIES: 15,
+    Share.CACHES: 15,
+    Share.QUERIES: 15,
+    Share.SQL: 20,
+}
+PROGRAM_BYTES = 96 << 20
+"""The memory of an idle daemon, including its code. The shares divide the rest."""
+_RELEASE_PERCENT, _EXHAUSTED_PERCENT = 65, 80
+"""The remainder is for work that is already running, for program code, and for the page cache."""
+_MEASUREMENT_AGE_S = 0.005
+_RELEASE_INTERVAL_S = 0.25
+
+
+def available_memory() -> tuple[int, str]:
+    """Return the memory that this process may use, and where that amount comes from."""
+    physical_bytes, limit_bytes = physical_memory_bytes(), memory_limit_bytes()
+    if limit_bytes is not None and limit_bytes < physical_bytes:
+        return limit_bytes, "the cgroup limit"
+    return physical_bytes, "physical memory"
+
+
+class MemoryBudget:
+    """The memory of one node. Any thread may call its methods.
+
+    Attributes:
+        total_bytes: The budget for the daemon and its SQL workers together.
+        source: Where ``total_bytes`` comes from, for messages.
+        releases: How often the consumers were asked to release memory.
+        rejections: How many requests were rejected because the budget was exhausted.
+
+    """
+
+    def __init__(self, configured_bytes: int = 0) -> None:
+        """Use ``configured_bytes``, unless it is 0 or more than the process may use."""
+        self.total_bytes, self.source = available_memory()
+        if 0 < configured_bytes <= self.total_bytes:
+            self.total_bytes, self.source = configured_bytes, "[data] max-memory"
+        self.releases = self.rejections = 0
+        self._meters: dict[Share, list[Callable[[], int]]] = {share: [] for share in Share}
+        self._releasers: list[Callable[[], None]] = []
+        self._releasing = threading.Lock()
+        self._is_exhausted = False
+        self._measured_s = self._released_s = -_RELEASE_INTERVAL_S
+
+    def limit_bytes(self, share: Share, fraction: float = 1.0) -> int:
+        """Return the size of a share, or of a fraction of it."""
+        return int((max(self.total_bytes, MIN_MEMORY_BYTES) - PROGRAM_BYTES) * _PERCENT[share] // 100 * fraction)
+
+    def track(self, share: Share, used_bytes: Callable[[], int]) -> None:
+        """Count a consumer towards a share. ``used_bytes`` must be fast, and safe to call from any thread."""
+        self._meters[share].append(used_bytes)
+
+    def on_pressure(self, release: Callable[[], None]) -> None:
+        """Call ``release`` when memory is short. It can be called from any thread, and must not block."""
+        self._releasers.append(release)
+
+    def used_bytes(self, share: Share) -> int:
+        """Return the memory that the consumers of a share report."""
+        return sum(meter() for meter in self._meters[share])
+
+    def measured_bytes(self) -> int:
+        """Return the memory of the daemon and its SQL workers that the kernel cannot reclaim."""
+        return private_memory_bytes(os.getpid()) + self.used_bytes(Share.SQL)
+
+    @property
+    def threshold_bytes(self) -> int:
+        """The measured memory above which the budget is exhausted."""
+        return self.total_bytes * _EXHAUSTED_PERCENT // 100
+
+    def is_exhausted(self) -> bool:
+        """Release memory if it is short, and return whether that was not enough. The caller must hold no lock."""
+        now_s = time.monotonic()
+        if now_s - self._measured_s > _MEASUREMENT_AGE_S and self._releasing.acquire(blocking=False):
+            try:
+                self._measured_s = now_s
+                used_bytes = self.measured_bytes()
+                is_short = used_bytes > self.total_bytes * _RELEASE_PERCENT // 100
+                if is_short and now_s - self._released_s > _RELEASE_INTERVAL_S:
+                    self._release()
+                    used_bytes = self.measured_bytes()
+                self._is_exhausted = used_bytes > self.threshold_bytes
+            finally:
+                self._releasing.release()
+        return self._is_exhausted
+
+    def _release(self) -> None:
+        return_freed_memory()
+        if self.measured_bytes() > self.total_bytes * _RELEASE_PERCENT // 100:
+            self.releases += 1
+            for release in self._releasers:
+                release()
+            return_freed_memory()
+        self._released_s = time.monotonic()
+
+    def rejection(self, what: str) -> Overloaded:
+        """Count a rejection, and return its error. ``what`` says what happened to the request."""
+        self.rejections += 1
+        return Overloaded(
+            f"{what}: this node uses {self.measured_bytes() >> 20} MiB of its memory budget of "
+            f"{self.total_bytes >> 20} MiB ({self.source}); retry later, and if this persists, send fewer requests "
+            "concurrently or give the node more memory"
+        )
