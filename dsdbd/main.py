@@ -15,14 +15,19 @@ from dsdbd.errors import DSDBError, StartError, UsageError
 from dsdbd.startup import command_line
 from dsdbd.startup.imports import quick_imports
 from dsdbd.system import service_manager
+from dsdbd.system.config_discovery import bucket_variables
 from dsdbd.system.service_settings import lost_settings
+from dsdbd.system.signals import ignore_meaningless_signals
 from dsdbd.text.typed_text import typed_words
 
 
 def main() -> int:
     """Entry point of ``dsdbd``; returns the exit code, and prints one sentence instead of a traceback."""
     words = typed_words(sys.argv[1:])
+    # SIGHUP reloads the configuration of a node, but the handler exists only once the node has started.
+    ignore_meaningless_signals(and_hangup=not words or words[0] == "run" or words[0].startswith("-"))
     if words[:1] in (["backup"], ["restore"]):
+        os.environ.update(bucket_variables(os.environ))
         from dsdbd.backup import program
 
         return program.main(words)
@@ -40,7 +45,7 @@ def main() -> int:
 
 def _obey(words: Sequence[str]) -> int:
     try:
-        invocation = command_line.parse(words)
+        invocation = command_line.with_discovered_config(command_line.parse(words), os.environ)
         match invocation.command:
             case command_line.Command.HELP:
                 sys.stdout.write(command_line.HELP)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Iterator
 from dataclasses import replace
@@ -79,10 +80,10 @@ def _candidates(first: Endpoint, port: int | None) -> Iterator[tuple[Endpoint, b
         return
     if first.host == "localhost":
         # Imported and read only where no server answers at the usual port: a shell is to start fast.
-        from dsdb_cli.server.local_node import local_endpoint
+        from dsdb_cli.server.local_node import local_endpoints
 
-        local = local_endpoint()
-        if local is not None and port in (None, local.port):
-            yield replace(local, use_ssl=local.use_ssl or first.use_ssl, unsafe_ssl=first.unsafe_ssl), True
+        for local in local_endpoints(os.environ):
+            if port in (None, local.port):
+                yield replace(local, use_ssl=local.use_ssl or first.use_ssl, unsafe_ssl=first.unsafe_ssl), True
     if port is None:
         yield replace(first, port=FALLBACK_PORT), False

@@ -1,54 +1,57 @@
-"""Finds the API address of the node on this machine in the configuration of the package."""
+"""Finds the API address of the node on this machine, in its configuration or in the file that its daemon publishes."""
 
 from __future__ import annotations
 
-import os
-import re
-import shlex
+import contextlib
 import socket
 import tomllib
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
 from dsdb_cli.server.endpoint import DEFAULT_PORT, Endpoint, split_address
+from dsdbd.errors import ConfigError
+from dsdbd.system.config_discovery import discover, find_service
 from dsdbd.text.typed_text import COMMENT_LINES, decode_text
 from dsdbd.text.typed_toml import meant_toml
 
-CONFIG = Path("/etc/dsdb/dsdb.conf")
-SERVICE_SETTINGS = Path("/etc/default/dsdb")
-_ASSIGNMENT = re.compile(r"\s*(?:export\s+)?(?:DSDB|INFLUXDB)_HTTP_([A-Z_]+)=(.*)")
 _ALL_INTERFACES = ("", "*", "0.0.0.0", "::")  # noqa: S104 - compared, not bound
+_UNUSABLE = (OSError, ValueError, AttributeError, TypeError, ConfigError)
 
 
-def local_endpoint(config: Path = CONFIG, service_settings: Path = SERVICE_SETTINGS) -> Endpoint | None:
-    """API address of the package's node; None where there is none, or where its configuration cannot be read."""
-    try:
-        document = _lower_keys(tomllib.loads(meant_toml(decode_text(config.read_bytes(), comments=COMMENT_LINES))))
-        http = _lower_keys(document.get("http", {})) | _variables(service_settings)
-        address = str(http.get("bind-address") or "").strip()
-        host, port = split_address(f":{address}" if address.isdigit() else address)
-        uses_tls = str(http.get("https-enabled", False)).lower() in ("1", "t", "true", "y", "yes", "on")
-        host = "localhost" if host in _ALL_INTERFACES else host
-        # A configuration copied from another machine names that machine, which must not receive the password.
-        return Endpoint(host, port or DEFAULT_PORT, uses_tls) if is_local(host) else None
-    except (OSError, ValueError, AttributeError, TypeError):
-        return None
+def local_endpoints(environ: Mapping[str, str], root: Path = Path("/")) -> Iterator[Endpoint]:
+    """Yield the possible API addresses of the local node. Missing, unreadable and invalid files are skipped.
+
+    The published address comes first: every user can read it, and it reflects the cluster file.
+    """
+    if service := find_service(None, environ, root=root):
+        with contextlib.suppress(*_UNUSABLE):
+            scheme, _, address = service.address_file.read_text(encoding="utf-8").strip().partition("://")
+            yield from _if_local(address, uses_tls=scheme == "https")
+    with contextlib.suppress(*_UNUSABLE):
+        sources = discover(None, environ, root=root)
+        if sources.path is None:
+            return
+        text = decode_text(sources.path.read_bytes(), comments=COMMENT_LINES)
+        http = _lower_keys(_lower_keys(tomllib.loads(meant_toml(text))).get("http", {}))
+        variables = {**sources.variables, **environ}
+        address, uses_tls = (
+            str(variables.get(f"DSDB_HTTP_{name}") or variables.get(f"INFLUXDB_HTTP_{name}") or http.get(key) or "")
+            for name, key in (("BIND_ADDRESS", "bind-address"), ("HTTPS_ENABLED", "https-enabled"))
+        )
+        yield from _if_local(address.strip(), uses_tls=uses_tls.lower() in ("1", "t", "true", "y", "yes", "on"))
+
+
+def _if_local(address: str, *, uses_tls: bool) -> Iterator[Endpoint]:
+    host, port = split_address(f":{address}" if address.isdigit() else address)
+    host = "localhost" if host in _ALL_INTERFACES else host
+    # A configuration copied from another machine names that machine, which must not receive the password.
+    if is_local(host):
+        yield Endpoint(host, port or DEFAULT_PORT, uses_tls)
 
 
 def _lower_keys(table: Mapping[str, Any]) -> dict[str, Any]:
     return {key.lower(): value for key, value in table.items()}
-
-
-def _variables(path: Path) -> dict[str, str]:
-    """Settings of [http] that variables in the settings of the service override."""
-    if not os.access(path, os.R_OK):
-        return {}
-    found: dict[str, str] = {}
-    for line in decode_text(path.read_bytes(), comments=COMMENT_LINES).splitlines():
-        if (match := _ASSIGNMENT.match(line)) and (value := "".join(shlex.split(match[2], comments=True)[:1])):
-            found[match[1].lower().replace("_", "-")] = value
-    return found
 
 
 def is_local(host: str) -> bool:

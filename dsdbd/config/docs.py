@@ -28,7 +28,8 @@ Each source overrides the ones before it:
 
 1. the built-in defaults,
 2. the [file for all machines](daemon.md#the-file-for-all-machines) named by `-cluster`,
-3. the file named by `-config`, else by the variable `DSDB_CONFIG_PATH` or `INFLUXDB_CONFIG_PATH`,
+3. the file named by `-config`, else by the variable `DSDB_CONFIG_PATH` or `INFLUXDB_CONFIG_PATH`, else the
+   [service's file](daemon.md#how-commands-find-the-configuration),
 4. environment variables `INFLUXDB_<SECTION>_<KEY>`, then `DSDB_<SECTION>_<KEY>`,
 5. the flags `-join` and `-hostname`.
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import os
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -31,13 +32,14 @@ from dsdbd.config.sources import (
 )
 from dsdbd.config.toml_file import read_toml
 from dsdbd.errors import ConfigError
+from dsdbd.system.config_discovery import ACCOUNT, config_path
+from dsdbd.system.service_settings import FILE_VARIABLE
 from dsdbd.text.redaction import redact
-from dsdbd.text.typed_text import COMMENT_LINES, TextError, decode_text, unquoted
+from dsdbd.text.typed_text import COMMENT_LINES, TextError, decode_text
 
 MAX_FILE_BYTES = 1 << 20
 """A configuration is a few kilobytes; a larger file is not one."""
 PACKAGED_BASE = "/var/lib/dsdb"
-PATH_VARIABLES = ("DSDB_CONFIG_PATH", "INFLUXDB_CONFIG_PATH")
 
 _NO_CLUSTER_FILE = "copy that of another machine, or write [machines.NAME] into it for each machine"
 _PLACEHOLDER = re.compile(r"^~[^/]*|\$(?:\{(\w+)\}|(\w+))?")
@@ -58,12 +60,9 @@ class Flags(msgspec.Struct, frozen=True):
         """Those that are settings of the same name."""
         return {"join": self.join, "hostname": self.hostname, "invitation": self.invitation}
 
-
-def config_path(path: Path | None, environ: Mapping[str, str]) -> Path | None:
-    """The file to read: the one of ``-config``, else of DSDB_CONFIG_PATH or INFLUXDB_CONFIG_PATH, else none."""
-    if path is not None:
-        return path
-    return next((Path(unquoted(environ[name])) for name in PATH_VARIABLES if environ.get(name)), None)
+    def completed(self, others: Mapping[str, str]) -> Flags:
+        """Return these flags, with the values of ``others`` for the flags that were not given."""
+        return Flags(**{name: getattr(self, name) or others.get(name, "") for name in self.__struct_fields__})
 
 
 def load_config(
@@ -116,12 +115,18 @@ def _read_text(path: Path, advice: str = "") -> str:
     except IsADirectoryError:
         raise ConfigError(f"{path}: a directory, not a file; name the configuration file in it") from None
     except PermissionError:
-        raise ConfigError(f"{path}: not readable by this user; allow it or start as another user") from None
+        raise ConfigError(f"{path}: not readable by this user; {_access_advice(path)}") from None
     except TextError as error:
         raise ConfigError(f"{path}:{error.line}: {error.cause}") from None
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise ConfigError(f"{path}: cannot be read: {reason}; name another file") from None
+
+
+def _access_advice(path: Path) -> str:
+    if os.environ.get(FILE_VARIABLE):
+        return f"allow the service to read it: sudo chgrp {ACCOUNT} {path} && sudo chmod 0640 {path}"
+    return "run the command with sudo"
 
 
 class _Builder:

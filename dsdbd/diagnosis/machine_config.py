@@ -4,48 +4,32 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 from collections.abc import Mapping
 from pathlib import Path
 
 from msgspec.structs import replace
 
 from dsdb_cli.server.endpoint import DEFAULT_PORT
-from dsdb_cli.server.local_node import CONFIG, SERVICE_SETTINGS
-from dsdbd.config import Config, Flags, config_path, load_config
+from dsdbd.config import Config, Flags, load_config
 from dsdbd.diagnosis.processes import listening_sockets, visible_processes
-from dsdbd.text.typed_text import COMMENT_LINES, TextError, decode_text
+from dsdbd.system.config_discovery import config_path, discover, find_service
 
-_ASSIGNMENT = re.compile(r"\s*(?:export\s+)?(\w+)=(.*)")
-_OPTIONS = ("INFLUXD_OPTS", "DSDB_OPTS", "DSDBD_OPTS")
-_FLAG = re.compile(r"--?(join|hostname|cluster)(?:=|\s+)(\S+)")
 _LOCAL = frozenset({"127.0.0.1", "::1", "0.0.0.0", "::"})  # noqa: S104 - compared, not bound
 _STARTED_FLAG = re.compile(r"\0--?(config|join|hostname|cluster)(?:=|\0)([^\0]*)")
 
 
 def machine_config(
-    path: Path | None,
-    flags: Flags,
-    environ: Mapping[str, str],
-    *,
-    packaged: Path = CONFIG,
-    service_settings: Path = SERVICE_SETTINGS,
-    port: int = DEFAULT_PORT,
+    path: Path | None, flags: Flags, environ: Mapping[str, str], *, root: Path = Path("/"), port: int = DEFAULT_PORT
 ) -> Config:
-    """The configuration of ``path`` or of the environment, else that of the service, else the defaults.
+    """Return the configuration that ``discover`` finds, otherwise the one of the process that listens on ``port``.
 
-    Without a service it is that of the node at ``port`` of this machine, as its process was started.
-    A service NAME has its settings beside those of the first one, too. Raises ConfigError with every mistake.
+    Raises ConfigError with every error.
     """
-    path = config_path(path, environ) or (packaged if packaged.exists() else None)
-    if path is not None and path.parent == packaged.parent:
-        variables = _variables(service_settings.with_name(path.stem))
-        given = dict(_FLAG.findall(" ".join(variables.get(name, "") for name in _OPTIONS)))
-        flags = _completed(flags, given)
-        environ = {**variables, **environ}
-    elif path is None:
+    sources = discover(path, environ, root=root)
+    if sources.path is None:
         path, flags, environ = _started(port, flags, environ)
-    return load_config(path, environ, flags)
+        return load_config(path, environ, flags)
+    return load_config(sources.path, {**sources.variables, **environ}, flags.completed(sources.flags))
 
 
 def _started(port: int, flags: Flags, environ: Mapping[str, str]) -> tuple[Path | None, Flags, Mapping[str, str]]:
@@ -63,33 +47,12 @@ def _started(port: int, flags: Flags, environ: Mapping[str, str]) -> tuple[Path 
     given = dict(_STARTED_FLAG.findall(words))
     environ = {**environ, **dict(one.split("=", 1) for one in variables.split("\0") if "=" in one)}
     path = config_path(Path(given["config"]) if given.get("config") else None, environ)
-    flags = _completed(flags, given)
+    flags = flags.completed(given)
     if flags.cluster:
         flags = replace(flags, cluster=str(directory / flags.cluster))
     return path and directory / path, flags, environ
 
 
-def _completed(flags: Flags, given: Mapping[str, str]) -> Flags:
-    """The flags, and those of the node where they are not given."""
-    return Flags(**{name: getattr(flags, name) or given.get(name, "") for name in Flags.__struct_fields__})
-
-
 def is_of_service(config: Config | None) -> bool:
-    """Whether a service of the package runs the node of this configuration."""
-    return config is not None and config.source is not None and config.source.parent == CONFIG.parent
-
-
-def _variables(path: Path) -> dict[str, str]:
-    """The variables of the service; none where the file cannot be read."""
-    found: dict[str, str] = {}
-    try:
-        lines = decode_text(path.read_bytes(), comments=COMMENT_LINES).splitlines()
-    except (OSError, TextError):
-        return found
-    for line in lines:
-        if match := _ASSIGNMENT.match(line):
-            try:
-                found[match[1]] = "".join(shlex.split(match[2], comments=True)[:1])
-            except ValueError:
-                continue  # a quote that nobody closes: `lost_settings` names it at the start
-    return found
+    """Return whether a packaged service runs the node of this configuration."""
+    return config is not None and config.source is not None and find_service(config.source, {}) is not None

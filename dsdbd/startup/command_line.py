@@ -7,7 +7,7 @@ the same, the last one given counts, and an empty value counts as not given.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, MutableMapping, Sequence
 from enum import StrEnum
 from pathlib import Path
 
@@ -15,6 +15,7 @@ import msgspec
 
 from dsdbd.config import PACKAGED_BASE, Flags, load_config, render_config
 from dsdbd.errors import UsageError
+from dsdbd.system.config_discovery import config_path, discover
 from dsdbd.version import VERSION
 
 HELP = """\
@@ -34,7 +35,7 @@ commands:
   help        print this text
 
 flags of run, config and recover:
-  -config FILE     read the settings from FILE
+  -config FILE     read the settings from FILE; for root, the default is the service's /etc/dsdb/dsdb.conf
   -join ADDRESSES  join the cluster of these members: host:8091, separated by commas
   -invitation TEXT what dsdb node invite prints; brings the cluster secret to a new node
   -hostname NAME   name under which other nodes reach this one
@@ -89,6 +90,10 @@ class Invocation(msgspec.Struct, frozen=True):
     packaged: bool = False
     yes: bool = False
     accept_lost_data: str = ""
+    has_empty_join: bool = False
+    """Whether ``-join`` or ``-cluster`` was given without a value, which usually comes from an unset shell variable."""
+    is_config_discovered: bool = False
+    """Whether ``config_path`` is the service's file, which the caller did not specify."""
 
 
 def parse(argv: Sequence[str]) -> Invocation:
@@ -138,6 +143,23 @@ def parse(argv: Sequence[str]) -> Invocation:
         packaged=switches.get("packaged", False),
         yes=switches.get("yes", False),
         accept_lost_data=texts.get("accept-lost-data", ""),
+        has_empty_join=any(not texts[name].strip("\"', \t") for name in ("join", "cluster") if name in texts),
+    )
+
+
+def with_discovered_config(invocation: Invocation, environ: MutableMapping[str, str]) -> Invocation:
+    """Return the invocation with the service's file and flags, and add the service's variables to ``environ``.
+
+    Raises ConfigError.
+    """
+    if invocation.command not in (Command.RUN, Command.CONFIG, Command.RECOVER) or invocation.packaged:
+        return invocation
+    sources = discover(invocation.config_path, environ, for_start=invocation.command is not Command.RECOVER)
+    is_discovered = sources.path is not None and config_path(invocation.config_path, environ) is None
+    environ.update(sources.variables)
+    flags = invocation.flags.completed(sources.flags)
+    return msgspec.structs.replace(
+        invocation, config_path=sources.path, flags=flags, is_config_discovered=is_discovered
     )
 
 

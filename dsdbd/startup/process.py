@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import signal
 from collections.abc import Callable, Coroutine
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import structlog
@@ -15,11 +15,14 @@ import uvloop
 from dsdbd.cluster.disks.marks import DiskMarks, parse_accepted
 from dsdbd.config import Config, directories_of, load_config
 from dsdbd.errors import ConfigError, DSDBError
+from dsdbd.meta.identity import FILE_NAME as IDENTITY_FILE
 from dsdbd.meta.identity import load_identity
 from dsdbd.system import directories, service_manager
+from dsdbd.system.accounts import become_owner
+from dsdbd.system.config_discovery import Service, find_service
 from dsdbd.system.logs import set_level, set_up_logging
 from dsdbd.system.memory import keep_freed_memory
-from dsdbd.system.service_settings import lost_settings
+from dsdbd.system.service_settings import FILE_VARIABLE, lost_settings
 from dsdbd.version import VERSION
 
 if TYPE_CHECKING:
@@ -48,8 +51,6 @@ def read_config(invocation: Invocation) -> Config:
 
 
 def _run(invocation: Invocation, serve: Serve) -> None:
-    # The signal has the node read its configuration again, which it does not have before the loop runs.
-    signal.signal(signal.SIGHUP, signal.SIG_IGN)
     keep_freed_memory()
     set_up_logging(os.environ)
     config = read_config(invocation)
@@ -62,9 +63,14 @@ def _run(invocation: Invocation, serve: Serve) -> None:
             raise ConfigError("\n".join(lost))
         for sentence in lost:
             log.warning(sentence)
+    if invocation.has_empty_join and not (config.join or config.cluster_file) and not _has_identity(config):
+        log.warning("-join or -cluster is empty, so this node starts a cluster of its own")
     with contextlib.ExitStack() as stack:
         if invocation.pidfile is not None:
             stack.enter_context(service_manager.PidFile(invocation.pidfile))
+        if FILE_VARIABLE not in os.environ:
+            _leave_root(invocation, config)
+        _publish_address(config)
         try:
             # The runner is never closed: that would wait for threads, too.
             asyncio.Runner(loop_factory=uvloop.new_event_loop).run(
@@ -75,3 +81,29 @@ def _run(invocation: Invocation, serve: Serve) -> None:
             if refusal is None:
                 raise
             raise refusal from error
+
+
+def _has_identity(config: Config) -> bool:
+    return os.path.exists(config.meta.dir / IDENTITY_FILE)  # noqa: PTH110 - never raises
+
+
+def _leave_root(invocation: Invocation, config: Config) -> None:
+    """If root starts the service's node by hand, continue as the account that the service uses."""
+    is_of_service = config.source is not None and find_service(config.source, {}) is not None
+    if invocation.is_config_discovered or (is_of_service and _has_identity(config)):
+        become_owner(config.meta.dir / IDENTITY_FILE)
+
+
+def _publish_address(config: Config) -> None:
+    """Write the API address of a packaged node to a file that the shell of every user can read."""
+    started_from = os.environ.get(FILE_VARIABLE)
+    service = Service(Path(started_from).name) if started_from else config.source and find_service(config.source, {})
+    if not service:
+        return
+    # Without the file, the shell still finds the node at the default address or with -host.
+    with contextlib.suppress(OSError):
+        service.address_file.unlink(missing_ok=True)
+        if config.http.enabled:
+            with service.address_file.open("x", encoding="utf-8") as file:
+                os.fchmod(file.fileno(), 0o644)
+                file.write(f"{'https' if config.http.https_enabled else 'http'}://{config.http.bind_address}\n")

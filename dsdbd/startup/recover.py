@@ -7,7 +7,6 @@ after an interrupted recovery asks to repeat it.
 from __future__ import annotations
 
 import asyncio
-import os
 import sys
 import time
 from typing import TYPE_CHECKING
@@ -20,11 +19,12 @@ from dsdbd.cluster.rpc.client import PeerClient
 from dsdbd.cluster.rpc.secret import is_on_loopback, link_security, resolve_secret
 from dsdbd.config import load_config
 from dsdbd.errors import CorruptData, DSDBError, ForeignCluster, IdentityError, StorageCorrupt
-from dsdbd.meta.identity import Phase, load_identity, save_identity
+from dsdbd.meta.identity import FILE_NAME, Phase, load_identity, save_identity
 from dsdbd.meta.raft.log.offline import keep_aside, locked, vote_alone
 from dsdbd.meta.recovery import Survey, Witness, consequences, recovered, refusal
 from dsdbd.meta.state import encode_state
 from dsdbd.meta.stored_metadata import CACHE_NAME, read_metadata
+from dsdbd.system.accounts import become_owner
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -51,7 +51,7 @@ def run(invocation: Invocation, environ: Mapping[str, str]) -> int:
     if asyncio.run(_runs(config, identity)):
         raise IdentityError(f"this node runs, it answers at {identity.tcp_addr}: stop it first")
     # Not before: that user may not be able to load what the steps above have loaded.
-    _become_owner(meta_dir)
+    become_owner(meta_dir / FILE_NAME)
     with locked(meta_dir / "raft"):
         survey = asyncio.run(_look(config, identity))
         reason = refusal(survey)
@@ -75,18 +75,6 @@ def _recover(meta_dir: Path, identity: Identity, survey: Survey) -> None:
     )
     save_identity(meta_dir, renewed)
     vote_alone(meta_dir / "raft", identity.tcp_addr, state.index, encode_state(state))
-
-
-def _become_owner(meta_dir: Path) -> None:
-    """Continue as the user whose node this is: root would leave files that the daemon cannot read."""
-    try:
-        owner = meta_dir.stat()
-    except OSError as error:
-        raise IdentityError(f"cannot read [meta] dir {meta_dir}: {error.strerror}") from error
-    if os.geteuid() == 0 and owner.st_uid != 0:
-        os.setgroups([owner.st_gid])
-        os.setgid(owner.st_gid)
-        os.setuid(owner.st_uid)
 
 
 def _peers(config: Config, identity: Identity) -> PeerClient:

@@ -6,6 +6,7 @@ The protocol of the messages is the one of sd_notify(3): one datagram of ``KEY=v
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import os
 import socket
@@ -88,6 +89,7 @@ class PidFile:
             make_dirs(self._path.parent, mode=0o755)
             fd = os.open(temporary, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW, 0o644)
             try:
+                os.fchmod(fd, 0o644)  # `service dsdb status` works for every user
                 fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 os.write(fd, f"{os.getpid()}\n".encode())
                 self._publish(temporary)
@@ -110,7 +112,8 @@ class PidFile:
         if self._fd is None:
             return
         if _same_file(self._fd, self._path):
-            self._path.unlink(missing_ok=True)
+            with contextlib.suppress(OSError):  # the process may have created the file as root
+                self._path.unlink()
         os.close(self._fd)
         self._fd = None
 

@@ -1,16 +1,19 @@
-"""Finds lines of /etc/default/dsdb that got lost on their way to the daemon.
+"""Reads /etc/default/dsdb, and finds the lines that did not reach the daemon.
 
-The shell and systemd both read the file, each in its own way: what one of them takes for a variable, the other takes
-for a command or ignores. A node whose order to join is lost founds a cluster of its own, and one without its settings
-may let everybody in.
+The shell and systemd interpret the file differently: a variable for one may be a command or an ignored line for the
+other. A node that loses its ``-join`` starts its own cluster, and one that loses a setting may admit every client.
 """
 
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
 from pathlib import Path
+from string import Template
 
+from dsdbd.errors import ConfigError
 from dsdbd.text.typed_text import COMMENT_LINES, TextError, decode_text, plain_text
 
 FILE_VARIABLE = "DSDB_DEFAULTS"
@@ -19,6 +22,81 @@ _OPTIONS = ("INFLUXD_OPTS", "DSDB_OPTS", "DSDBD_OPTS")
 _ASSIGNMENT = re.compile(r"(?:export\s+)?(\w+)\s*=\s*(.*)")
 _QUOTED = re.compile(r"""(["'])(.*?)\1""")
 _FLAG = re.compile(r"--?[a-z]")
+_FLAG_WITH_VALUE = re.compile(r"(?<!\S)--?([a-z][a-z-]*)(?:=|\s+)(?!-)(\S+)")
+_CLUSTER_FLAGS = ("cluster", "hostname")
+_SHELL_SYNTAX = re.compile(r"[$`]")
+
+
+@dataclass(frozen=True)
+class ServiceSettings:
+    """The assignments in the settings file of a service."""
+
+    variables: Mapping[str, str]
+    replaced_options: Mapping[str, str]
+    """The last replaced value with ``-cluster`` of each options variable."""
+
+    @property
+    def flags(self) -> dict[str, str]:
+        """The daemon's flags by name."""
+        return self.replaced_cluster_flags | _flags(" ".join(self.variables.get(name, "") for name in _OPTIONS))
+
+    @property
+    def replaced_cluster_flags(self) -> dict[str, str]:
+        """``-cluster`` and its ``-hostname`` from lines that a later line replaces.
+
+        They remain in effect, so that appending a line with a flag for one start does not change the node's addresses.
+        """
+        flags = _flags(" ".join(self.replaced_options.values()))
+        return {name: value for name, value in flags.items() if name in _CLUSTER_FLAGS}
+
+    @property
+    def daemon_variables(self) -> dict[str, str]:
+        """The variables that are settings of the daemon or of its S3 client."""
+        return {
+            name: value
+            for name, value in self.variables.items()
+            if name.startswith(("DSDB_", "INFLUXDB_", "AWS_")) and name not in (*_OPTIONS, FILE_VARIABLE)
+        }
+
+
+def read_service_settings(path: Path) -> ServiceSettings:
+    """Read a settings file; a missing file has no settings. Raises ConfigError if the file cannot be read."""
+    try:
+        lines = decode_text(path.read_bytes(), comments=COMMENT_LINES).splitlines()
+    except FileNotFoundError:
+        lines = []
+    except PermissionError:
+        raise ConfigError(f"{path}: this user cannot read the service's settings; run the command with sudo") from None
+    except TextError as error:
+        raise ConfigError(f"{path}:{error.line}: {error.cause}") from None
+    except OSError as error:
+        raise ConfigError(f"{path}: cannot be read: {error.strerror}") from None
+    variables: dict[str, str] = {}
+    replaced: dict[str, str] = {}
+    for match in filter(None, (_ASSIGNMENT.match(line.strip()) for line in lines)):
+        name = match[1]
+        try:
+            value = "".join(shlex.split(re.sub(r"\s#[^\"']*$", "", match[2]))[:1])
+        except ValueError:
+            continue  # an unclosed quote, which ``lost_settings`` reports at startup
+        if not match[2].startswith("'"):
+            value = Template(value).safe_substitute({name: ""} | variables)
+        if name in _OPTIONS and not value:
+            replaced.pop(name, None)  # an empty value clears the options on purpose
+        elif name in _OPTIONS and "cluster" in _flags(variables.get(name, "")):
+            replaced[name] = variables[name]
+        variables[name] = value
+    return ServiceSettings(variables, replaced)
+
+
+def _flags(options: str) -> dict[str, str]:
+    """Return the flags in the value of an options variable, except those whose value only a shell can compute."""
+    return {name: value for name, value in _FLAG_WITH_VALUE.findall(options) if not _SHELL_SYNTAX.search(value)}
+
+
+def _is_only_cluster_flags(options: str) -> bool:
+    flags = _flags(options)
+    return "cluster" in flags and flags.keys() <= set(_CLUSTER_FLAGS)
 
 
 def lost_settings(environ: Mapping[str, str]) -> Iterator[str]:
@@ -42,7 +120,12 @@ def lost_settings(environ: Mapping[str, str]) -> Iterator[str]:
         name, value = assignment[1], _value(assignment[2])
         if not value or re.search(r"[$`\\]", value):
             continue  # the shell works it out
-        if name in given and name in _OPTIONS and given[name][1] != value:
+        if (
+            name in given
+            and name in _OPTIONS
+            and given[name][1] != value
+            and not _is_only_cluster_flags(given[name][1])
+        ):
             yield f"{path}:{given[name][0]}: line {number} replaces {name}; write all options into one line"
         given[name] = number, value
     for name, (number, value) in given.items():

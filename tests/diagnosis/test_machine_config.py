@@ -9,8 +9,9 @@ from dsdbd.diagnosis.machine_config import machine_config
 
 
 def test_the_variables_and_options_of_the_service_count(tmp_path: Path) -> None:
-    (tmp_path / "etc").mkdir()
-    packaged, service, other = tmp_path / "etc" / "dsdb.conf", tmp_path / "dsdb", tmp_path / "other.conf"
+    for directory in ("etc/dsdb", "etc/default"):
+        (tmp_path / directory).mkdir(parents=True)
+    packaged, service, other = tmp_path / "etc/dsdb/dsdb.conf", tmp_path / "etc/default/dsdb", tmp_path / "other.conf"
     packaged.write_text('[meta]\ndir = "/a/meta"\n')
     other.write_text('[meta]\ndir = "/b/meta"\n')
     service.write_text(
@@ -18,15 +19,15 @@ def test_the_variables_and_options_of_the_service_count(tmp_path: Path) -> None:
         "DSDB_META_DIR='/never closed\n"
     )
     home = {"HOME": "/h"}
-    config = machine_config(None, Flags(), home, packaged=packaged, service_settings=service)
+    config = machine_config(None, Flags(), home, root=tmp_path)
     assert (config.meta.dir, config.data.dir) == (Path("/a/meta"), Path("/a/data"))
     assert (config.join, config.hostname) == (("db1:8091",), "db2")
-    given = machine_config(other, Flags(hostname="x"), home, packaged=packaged, service_settings=service)
+    given = machine_config(other, Flags(hostname="x"), home, root=tmp_path)
     assert (given.meta.dir, given.join, given.hostname) == (Path("/b/meta"), (), "x")
-    two = tmp_path / "etc" / "dsdb-two.conf"
+    two = tmp_path / "etc/dsdb/dsdb-two.conf"
     two.write_text("")
-    (tmp_path / "dsdb-two").write_text("DSDB_META_DIR=/two/meta\n")
-    second = machine_config(two, Flags(), home, packaged=packaged, service_settings=service)
+    (tmp_path / "etc/default/dsdb-two").write_text("DSDB_META_DIR=/two/meta\n")
+    second = machine_config(two, Flags(), home, root=tmp_path)
     assert (second.meta.dir, second.join) == (Path("/two/meta"), ())
-    absent = machine_config(None, Flags(), home, packaged=tmp_path / "no", service_settings=service, port=0)
+    absent = machine_config(None, Flags(), home, root=tmp_path / "no", port=0)
     assert absent.meta.dir == Path("/h/.dsdb/meta")

@@ -12,6 +12,7 @@ import msgspec
 import structlog
 
 from dsdbd.sql.protocol import FunctionsSource, InstanceLimits, Ready, Setup
+from dsdbd.system.config_discovery import find_service
 from dsdbd.system.control_group import cpu_count
 from dsdbd.system.free_space import space_of
 from dsdbd.system.memory_budget import available_memory
@@ -78,6 +79,8 @@ def temp_root(config: Config) -> Path:
 def hidden_paths(config: Config) -> list[Path]:
     """Return the configuration files and every file or directory in the configuration, except the functions file."""
     paths = {*_paths_in(config), *(Path(os.environ[name]) for name in _FILE_VARIABLES if os.environ.get(name))}
+    if config.source is not None and (service := find_service(config.source, {})):
+        paths.add(service.settings_file)
     return sorted(path for path in paths if path != config.sql.functions_file)
 
 

@@ -13,11 +13,13 @@ import sys
 from pathlib import Path
 
 from dsdbd.system import confinement
+from dsdbd.system.signals import ignore_meaningless_signals
 from dsdbd.version import VERSION
 
 
 def main() -> None:
     """Confine the process, then serve statements until the daemon closes the socket."""
+    ignore_meaningless_signals(and_hangup=True)
     if sys.argv[1] != VERSION:
         sys.exit(f"DSDB {VERSION} is installed, but the daemon is version {sys.argv[1]}; restart the daemon")
     descriptor, daemon_pid, temp_dir, *hidden = sys.argv[2:]

@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 
 from dsdb_cli.server.endpoint import Endpoint
-from dsdb_cli.server.local_node import local_endpoint
+from dsdb_cli.server.local_node import local_endpoints
+from dsdbd.system.config_discovery import Service
 
 
 def resolve(host: str, port: int, *, type: int, lookup: Any = socket.getaddrinfo) -> Any:  # noqa: A002
@@ -49,12 +50,31 @@ def test_the_endpoint_of_a_configuration(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, config: str, settings: str, expected: Endpoint | None
 ) -> None:
     monkeypatch.setattr(socket, "getaddrinfo", resolve)
-    (tmp_path / "dsdb.conf").write_text(config)
-    (tmp_path / "default").write_text(settings)
-    assert local_endpoint(tmp_path / "dsdb.conf", tmp_path / "default") == expected
+    service = _service(tmp_path)
+    service.config_file.write_text(config)
+    service.settings_file.write_text(settings)
+    assert list(local_endpoints({}, tmp_path)) == ([expected] if expected else [])
+
+
+def _service(root: Path) -> Service:
+    service = Service(root=root)
+    for path in (service.config_file, service.settings_file, service.address_file):
+        path.parent.mkdir(parents=True)
+    return service
 
 
 def test_a_machine_without_a_node(tmp_path: Path) -> None:
-    assert local_endpoint(tmp_path / "dsdb.conf", tmp_path / "default") is None
-    (tmp_path / "dsdb.conf").write_text('[http]\nbind-address = "127.0.3.1:1"')
-    assert local_endpoint(tmp_path / "dsdb.conf", tmp_path / "default") == Endpoint("127.0.3.1", 1)
+    assert list(local_endpoints({}, tmp_path)) == []
+
+
+def test_published_address_comes_before_the_configured_one(tmp_path: Path) -> None:
+    service = _service(tmp_path)
+    service.config_file.write_text('[http]\nbind-address = "127.0.3.1:1"')
+    service.address_file.write_text("https://:9088\n")
+    assert list(local_endpoints({}, tmp_path)) == [Endpoint("localhost", 9088, True), Endpoint("127.0.3.1", 1)]
+
+
+def test_config_path_variable_selects_the_node(tmp_path: Path) -> None:
+    (tmp_path / "my.conf").write_text('[http]\nbind-address = "127.0.3.1:1"')
+    environ = {"DSDB_CONFIG_PATH": str(tmp_path / "my.conf")}
+    assert list(local_endpoints(environ, tmp_path)) == [Endpoint("127.0.3.1", 1)]

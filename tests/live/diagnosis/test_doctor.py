@@ -114,7 +114,6 @@ def test_the_program_prints_a_table_with_advice(tmp_path: Path) -> None:
 def test_a_node_that_was_started_by_hand_tells_its_configuration(cluster: Cluster, tmp_path: Path) -> None:
     node = cluster.add(installed=True, arguments=["-hostname=db2"], environ={"DSDB_DATA_QUERY_LOG_ENABLED": "false"})
     node.start()
-    absent = tmp_path / "no.conf"
-    config = machine_config(None, Flags(), {}, packaged=absent, service_settings=absent, port=node.http_port)
+    config = machine_config(None, Flags(), {}, root=tmp_path, port=node.http_port)
     assert (config.source, config.hostname) == (node.root / "dsdb.conf", "db2")
     assert not config.data.query_log_enabled

@@ -1,0 +1,31 @@
+"""Switches from root to the account that owns a node's files, so that the service can open every new file."""
+
+from __future__ import annotations
+
+import os
+import pwd
+from pathlib import Path
+
+_SERVICE_UMASK = 0o027
+
+
+def become_owner(path: Path) -> None:
+    """If this process runs as root, continue as the owner of ``path``, or of its nearest parent that exists."""
+    if os.geteuid() != 0:
+        return
+    path = path.absolute()
+    found = next(one.stat() for one in (path, *path.parents) if os.path.exists(one))  # noqa: PTH110 - never raises
+    if found.st_uid == 0:
+        return
+    try:
+        account = pwd.getpwuid(found.st_uid)
+    except KeyError:
+        group, groups = found.st_gid, []
+    else:
+        # Other groups of the account, such as ssl-cert, may give access to private keys.
+        group, groups = account.pw_gid, os.getgrouplist(account.pw_name, account.pw_gid)
+        os.environ["HOME"] = account.pw_dir
+    os.setgroups([found.st_gid, *groups] if found.st_gid else groups)
+    os.setgid(group)
+    os.setuid(found.st_uid)
+    os.umask(_SERVICE_UMASK)
