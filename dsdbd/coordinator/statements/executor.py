@@ -135,7 +135,7 @@ def _show_metadata(statement: ast.Statement, context: StatementContext) -> list[
         case ast_show.ShowSubscriptions():
             return [rows_of(_without_passwords(table)) for table in show_tables.show_subscriptions(state)]
         case _:
-            raise RequestError(f"{_statement_words(statement)} is not supported yet")
+            raise RequestError(f"{statement_words(statement)} is not supported yet")
 
 
 def _continuous_queries(state: MetaState, user: str | None) -> Iterator[SeriesRows]:
@@ -168,7 +168,7 @@ def _visible_databases(state: MetaState, user: str | None) -> show_tables.Table:
     return table._replace(rows=[row for row in table.rows if known.privileges.get(str(row[0]))])
 
 
-def _statement_words(statement: ast.Statement) -> str:
+def statement_words(statement: ast.Statement) -> str:
     """The keywords of a statement for an error: ``ShowQueries`` as ``SHOW QUERIES``."""
     name = type(statement).__name__
     return "".join(" " + char if char.isupper() and position else char for position, char in enumerate(name)).upper()

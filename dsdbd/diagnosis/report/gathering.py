@@ -20,6 +20,7 @@ from dsdbd.diagnosis.machine_config import machine_config
 from dsdbd.diagnosis.report.archive import write_archive
 from dsdbd.diagnosis.report.known_names import names_of_node, stored_names
 from dsdbd.diagnosis.report.log_file import last_lines
+from dsdbd.diagnosis.report.log_privacy import anonymize_audit
 from dsdbd.diagnosis.report.node_files import LOG, machine_files, node_files
 from dsdbd.diagnosis.report.privacy import Pseudonyms, clean_file, without_secrets
 from dsdbd.errors import ConfigError
@@ -144,6 +145,8 @@ def _gather(options: ReportOptions, environ: Mapping[str, str]) -> tuple[Report,
             names = stored_names(config.meta.dir)
     elif on_this_machine:
         report.add("log-file.jsonl", lambda: "\n".join(last_lines(options.log)))
+    if options.anonymous:
+        report.files |= {name: anonymize_audit(text, names) for name, text in report.files.items() if ".jsonl" in name}
     clean = without_secrets((options.server.credentials.password, config.http.shared_secret if config else ""))
     replace = Pseudonyms(names, [render_config(load_config(None, {"HOME": "/"}))]).replace if options.anonymous else str
     report.clean(lambda text: replace(clean(text)))

@@ -10,11 +10,12 @@ import re
 from typing import TYPE_CHECKING, Any
 
 from dsdbd.diagnosis.report.literals import without_literals
+from dsdbd.meta.state.meta_state import INTERNAL_DATABASE
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-_STATEMENT_LOGGERS = ("query", "sql", "pgsql", "http", "continuous-queries")
+_STATEMENT_LOGGERS = ("query", "sql", "pgsql", "http", "continuous-queries", "audit")
 """The loggers whose error messages may quote a statement."""
 _EVENTS_WITHOUT_STATEMENT = frozenset(
     (
@@ -30,6 +31,8 @@ _EVENTS_WITHOUT_STATEMENT = frozenset(
 )
 """Events of these loggers that keep their error message."""
 _STATEMENT_KEYS = ("text", "query")
+_AUDIT_NAMES = {"user": "user", "database": "database", "forwarded_for": "host", "name": "object"}
+"""The keys of an audit line that contain names, each with the prefix of its pseudonyms."""
 _MESSAGE_KEYS = ("error", "reason")
 _RECORD_START = re.compile(r'\d{4}-\d\d-\d\dT\d\d:|\{"time"')
 _TEXT_LOGGER = re.compile(rf'\[(?:{"|".join(_STATEMENT_LOGGERS)})\]|"logger": "(?:{"|".join(_STATEMENT_LOGGERS)})"')
@@ -41,6 +44,26 @@ _EXCEPTION = re.compile(r"[\w.]*+(?:: \[Errno \d++\] [\w /]++)?")
 def clean_log(log: str) -> str:
     """Return a log, in JSON or human-readable form, without the literals of statements."""
     return "".join(f"{_clean_line(line)}\n" for line in _without_exception_messages(log.split("\n")) if line)
+
+
+def anonymize_audit(log: str, names: dict[str, set[str]]) -> str:
+    """Return a log without the statements of its audit lines, and add the names in these lines to ``names``.
+
+    Audit lines mention objects that were dropped, whose names the cluster can no longer list.
+    """
+    lines = log.split("\n")
+    for index, line in enumerate(lines):
+        try:
+            record = json.loads(line) if line.startswith("{") else {}
+        except ValueError:
+            continue
+        if record.get("logger") == "audit":
+            record.pop("text", None)
+            lines[index] = json.dumps(record, ensure_ascii=False)
+            for key, kind in _AUDIT_NAMES.items():
+                if record.get(key, "-") not in ("-", INTERNAL_DATABASE):
+                    names.setdefault(kind, set()).add(str(record[key]))
+    return "\n".join(lines)
 
 
 def _clean_line(line: str) -> str:

@@ -17,6 +17,7 @@ from dsdbd.coordinator.backup.snapshot import BackupSource
 from dsdbd.coordinator.writes.consistency import parse_consistency
 from dsdbd.decoding import decode_json
 from dsdbd.errors import RequestError
+from dsdbd.http.server.audit_log import log_operation
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import json_response
 from dsdbd.http.server.streaming import stream_body
@@ -66,6 +67,7 @@ class BackupRoutes:
         if query.get("stale") != "true":
             await self._node.metadata.barrier(self._node.config.cluster.write_timeout_s)
         scope = Scope(query.get("database", ""), query.get("retention", ""), _number(request, "shard"))
+        log_operation(request, "backup manifest", database=query.get("database", ""))
         now_ns, state = self._node.clock.now_ns(), self._node.metadata.state
         return json_response(await asyncio.to_thread(describe, state, scope, VERSION, now_ns))
 
@@ -111,6 +113,10 @@ class BackupRoutes:
                 wanted = await asyncio.to_thread(decode_json, body, Preparation)
             except (msgspec.MsgspecError, UnicodeDecodeError) as error:
                 raise RequestError(f"the metadata of the backup cannot be read: {error}") from error
+            for database in wanted.databases:
+                log_operation(request, "restore", database=wanted.new_database or database.name, name=database.name)
+            for user in wanted.users:
+                log_operation(request, "restore user", name=user.name)
             return json_response(await self._restore.prepare(wanted))
 
     async def _points(self, request: web.Request) -> web.StreamResponse:

@@ -10,6 +10,7 @@ from aiohttp import web
 from dsdbd.decoding import decode_json
 from dsdbd.errors import Forbidden, RequestError
 from dsdbd.http.auth.node_signature import is_from_this_machine
+from dsdbd.http.server.audit_log import log_operation
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import json_response
 from dsdbd.replication.transfer.operations import OperationRequest, ShardOperations
@@ -52,14 +53,19 @@ class ClusterAdmin:
         return json_response(await self._operations.plan(await self._order(request)))
 
     async def _apply(self, request: web.Request) -> web.StreamResponse:
-        return json_response(await self._operations.apply(await self._order(request)))
+        order = await self._order(request)
+        duration = order.duration if order.op == "pause" else ""
+        log_operation(request, f"node {order.op}", node=order.node, to=order.to, duration=duration)
+        return json_response(await self._operations.apply(order))
 
     async def _invite(self, request: web.Request) -> web.StreamResponse:
         await self._require_owner(request)
+        log_operation(request, "node invite")
         return json_response(msgspec.to_builtins(await self._services.invitations.make()))
 
     async def _renew_secret(self, request: web.Request) -> web.StreamResponse:
         await self._require_owner(request)
+        log_operation(request, "node renew-secret")
         return json_response({"nodes": await self._services.secret_change.change()})
 
     async def _require_owner(self, request: web.Request) -> None:

@@ -105,7 +105,7 @@ class QueryHandler:
             user,
         )
         running = self._tracked(request, statements, text, context.database, context.cancelled)
-        results = self._runner.run(statements, context, is_get=request.method == "GET")
+        results = self._runner.run(request, statements, context)
         if form.get("async") == "true":
             return self._start(request, running, results, text)
         return await self._answer(request, form, running, results, context.cancelled, len(statements))

@@ -9,6 +9,9 @@ from typing import TYPE_CHECKING
 import structlog
 
 from dsdbd.coordinator.reads.query_watch import watched
+from dsdbd.coordinator.statements.executor import statement_words
+from dsdbd.http.auth.browser_requests import changes
+from dsdbd.http.server.audit_log import log_operation
 from dsdbd.http.server.responses import USER_NAME
 from dsdbd.http.server.streaming import STREAMING
 from dsdbd.influxql import ast, ast_show, parse
@@ -43,6 +46,14 @@ def log_statement(text: str, database: str, user: str | None, remote: str, reque
         remote=remote,
         request_id=request_id[:MAX_LOGGED_HEADER_CHARS],
     )
+
+
+def audit_statement(request: web.Request, statement: ast.Statement, database: str) -> None:
+    """Write a statement to the audit log, unless it only reads or writes points."""
+    if changes([statement]) and not isinstance(statement, ast.Select):
+        name = getattr(statement, "name", "") or getattr(statement, "user", "")
+        database = getattr(statement, "database", "") or database
+        log_operation(request, statement_words(statement), text=to_text(statement), database=database, name=name)
 
 
 @contextlib.contextmanager

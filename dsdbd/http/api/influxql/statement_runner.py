@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from dsdbd.coordinator.metadata_propagation import propagate_metadata
 from dsdbd.coordinator.statements import Series, StatementContext, execute, needs_post
 from dsdbd.errors import DSDBError, NotFound
+from dsdbd.http.api.influxql.query_tracking import audit_statement
 from dsdbd.http.api.influxql.result_events import NOT_EXECUTED, Chunking, ResultBegin, ResultEnd, ResultEvent
 from dsdbd.influxql import ast, ast_show
 from dsdbd.influxql.format.expressions import to_text
@@ -17,6 +18,8 @@ from dsdbd.text.typed_text import visible_in_json
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+
+    from aiohttp import web
 
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.reads.cancellation import Cancellation
@@ -45,12 +48,12 @@ class StatementRunner:
         self._catch_up = catch_up
 
     async def run(
-        self, statements: tuple[ast.Statement, ...], context: StatementContext, *, is_get: bool
+        self, request: web.Request, statements: tuple[ast.Statement, ...], context: StatementContext
     ) -> AsyncGenerator[ResultEvent, None]:
         """The results of each statement in turn; the first error stops the rest, as in InfluxDB 1.x.
 
-        With ``is_get`` a statement that changes something gets a warning, because it should be sent with POST. Raises
-        DSDBError instead of yielding it where a single statement fails by a fault of the cluster.
+        In a GET request, a statement that changes something gets a warning, because it should be sent with POST.
+        Raises DSDBError instead of yielding it where a single statement fails by a fault of the cluster.
         """
         failed, options = False, context.cancelled.options
         for number, statement in enumerate(statements):
@@ -64,8 +67,8 @@ class StatementRunner:
             options.answer_begun = isinstance(statement, ast.Select) and statement.target is not None
             try:
                 context.cancelled.check()
-                series = await self.execute(statement, context)
-                deprecated = needs_post(statement, context) if is_get else None
+                series = await self.execute(request, statement, context)
+                deprecated = needs_post(statement, context) if request.method == "GET" else None
                 texts = [options.message(), "" if deprecated is None else _deprecation(deprecated)]
                 begun = options.answer_begun = True
                 messages = tuple(("warning", text) for text in texts if text)
@@ -88,11 +91,12 @@ class StatementRunner:
                 yield ResultBegin(number)
             yield ResultEnd(number, reason)
 
-    async def execute(self, statement: ast.Statement, context: StatementContext) -> Series:
+    async def execute(self, request: web.Request, statement: ast.Statement, context: StatementContext) -> Series:
         """Execute a statement; if it names something unknown, execute it again with the newest metadata.
 
         The other nodes learn of a change of the metadata before the client gets its answer.
         """
+        audit_statement(request, statement, context.database)
         before = self._metadata.state
         try:
             series = await execute(statement, context)

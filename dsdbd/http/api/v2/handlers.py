@@ -14,7 +14,7 @@ from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.statements import StatementContext
 from dsdbd.decoding import decode_json
 from dsdbd.errors import NotFound, RequestError
-from dsdbd.http.api.influxql.query_tracking import log_statement
+from dsdbd.http.api.influxql.query_tracking import audit_statement, log_statement
 from dsdbd.http.api.influxql.statement_runner import StatementRunner
 from dsdbd.http.api.v2.bucket import ORGANIZATION_ID, Bucket, BucketOrder, bucket_of, change, creation
 from dsdbd.http.api.v2.bucket_name import split_bucket
@@ -148,6 +148,7 @@ class V2Routes:
         database, policy = split_bucket(request.query.get("bucket", ""))
         statement = deletion(await _order(request, DeleteOrder, '{"start": "2026-01-01T00:00:00Z", "stop": "…"}'))
         self._authorize(request, user, statement, database)
+        audit_statement(request, statement, database)
         now_ns = self._node.clock.now_ns()
         await self._services.deleter.delete(database, statement, now_ns, policy=policy)
         return no_content(request)
@@ -158,7 +159,8 @@ class V2Routes:
         """Run a statement as ``/query`` does."""
         self._authorize(request, user, statement, "")
         now_ns = self._node.clock.now_ns()
-        await self._runner.execute(statement, StatementContext(self._services, "", "", now_ns, Cancellation(), user))
+        context = StatementContext(self._services, "", "", now_ns, Cancellation(), user)
+        await self._runner.execute(request, statement, context)
 
     def _authorize(self, request: web.Request, user: str | None, statement: ast.Statement, database: str) -> None:
         """Log a statement; raises Forbidden unless the user may run it."""
