@@ -9,10 +9,12 @@ from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 PASS, WARN, FAIL = "pass", "warn", "fail"
+NOTICE = "notice"
+"""The status of an expected condition, such as a consequence of a pause. It does not affect the node's health."""
 
 
 class Check(NamedTuple):
-    """One thing that is wrong; ``status`` is WARN or FAIL."""
+    """One finding of a health check; ``status`` is NOTICE, WARN or FAIL."""
 
     name: str
     status: str
@@ -35,5 +37,9 @@ class HealthRegistry:
 
     def failed(self) -> list[Check]:
         """The failed checks, failures before warnings; empty when the node is healthy."""
-        found = [check for checks in self._checks for check in checks()]
+        found = [check for checks in self._checks for check in checks() if check.status != NOTICE]
         return sorted(found, key=lambda check: check.status != FAIL)
+
+    def notices(self) -> list[str]:
+        """Return the messages about expected conditions."""
+        return [check.message for checks in self._checks for check in checks() if check.status == NOTICE]

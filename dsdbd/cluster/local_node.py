@@ -13,6 +13,7 @@ from dsdbd.cluster.rpc.refused_peers import RefusedPeers
 from dsdbd.cluster.shard_map import ShardMap
 from dsdbd.cluster.statistics import Statistics
 from dsdbd.meta.identity import Phase, save_identity
+from dsdbd.meta.state import lookups
 from dsdbd.system.loop_lag import LoopLag
 from dsdbd.system.memory_budget import MemoryBudget
 
@@ -108,6 +109,10 @@ class LocalNode(msgspec.Struct, dict=True):
         As ``metadata`` names them: a node that has just started needs a barrier before it.
         """
         return {self.uuid, *(one.uuid for one in self.metadata.state.nodes)}
+
+    def paused_nodes(self) -> dict[int, str]:
+        """Return the node-to-node address of every node that is paused for maintenance, by each of its IDs."""
+        return {one.id: one.tcp_addr for one in lookups.paused_nodes(self.metadata.state, self.clock.now_ns())}
 
     async def update_identity(self, **changes: object) -> None:
         """Change ``identity`` immediately, then store it. Raises OSError."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from dsdbd.cluster.health import FAIL, WARN, Check
+from dsdbd.cluster.health import FAIL, NOTICE, WARN, Check
 from dsdbd.errors import Unavailable
 from dsdbd.meta.refusals import shard_list
 
@@ -55,7 +55,8 @@ class LocalStore:
     def _checks(self) -> Iterator[Check]:
         marks, waiting = self._marks, self.waiting
         if waiting and self._node.is_member:
-            yield Check("storage", FAIL if marks.problems else WARN, waiting)
+            is_paused = self._node.data_id in self._node.paused_nodes()
+            yield Check("storage", FAIL if marks.problems else NOTICE if is_paused else WARN, waiting)
         if marks.old_metadata:
             yield Check("metadata", WARN, marks.old_metadata)
         hints = marks.problems.get("hh", "")

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from typing import TYPE_CHECKING
+from urllib.parse import quote_plus
 
 import structlog
 
@@ -26,13 +27,15 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("follower")
 LONG_POLL_S = 5.0
-"""How long a meta node keeps a poll open; also how old this node's knowledge of the leader may be."""
+"""How long a meta node keeps a poll open while neither the metadata nor the leader changes."""
 EXECUTE_TIMEOUT_S = 5.0
 """How long a meta node tries to get a command committed before it answers."""
 NO_VOTE = "does not vote on the metadata"
 """End of the sentence with which a node without a vote refuses a follower."""
 _GRACE_S = 2.0
 _PAUSE_S = 0.5
+_DOWN_TIMEOUT_S = 0.5
+"""Timeout for polling a node that is down. Waiting for a node that hangs would hide a newly elected leader."""
 
 
 class MetadataFollower:
@@ -150,9 +153,11 @@ class MetadataFollower:
     async def _poll(self, address: str) -> None:
         """Ask one meta node for a state newer than ours; returns after an answer, with or without a new state."""
         index = self._metadata.state.index
-        # Without a leader this node is not ready. A meta node answers at once when the state that it has is newer.
-        path = f"/?index={index if self._leader else max(0, index - 1)}"
-        raw = await self._peers.call(address, "GET", path, timeout_s=LONG_POLL_S + _GRACE_S)
+        # Without a leader this node is not ready, so the response must not wait. A meta node of an earlier version
+        # ignores the leader parameter, but responds immediately to an outdated index.
+        path = f"/?index={index if self._leader else max(0, index - 1)}&leader={quote_plus(self._leader, safe=':')}"
+        timeout_s = _DOWN_TIMEOUT_S if self._peers.is_down(address) else LONG_POLL_S + _GRACE_S
+        raw = await self._peers.call(address, "GET", path, timeout_s=timeout_s)
         leader, _, blob = raw.partition(b"\n")
         self._leader = leader.decode(errors="replace")
         self.last_contact_s = asyncio.get_running_loop().time()

@@ -69,7 +69,7 @@ class ClusterStatus:
             term=0 if status is None else status.term,
             leader=node.metadata.leader(),
             problems=tuple(check.message for check in node.health.failed() if check.name not in ABOUT_OTHERS),
-            notices=tuple(notices(node.config, node.metadata.state)),
+            notices=(*notices(node.config, node.metadata.state), *node.health.notices()),
             silent=tuple(sorted(self._detector.down_reasons())),
             kept_bytes=self._handoff.counters["bytes"],
             copied_bytes=self._transfer.copied_bytes(),
@@ -118,7 +118,7 @@ class ClusterStatus:
         # Most others follow from nodes that are down.
         zones = shortages(state, full_nodes(node, self._detector))
         problems += [*authentication.problems(state), *backups.problems(state, now_ns)]
-        problems = [*silent, *shards.problems(), *zones, *problems]
+        problems = [*silent, *shards.problems(), *zones, *problems, *self._detector.protection_gaps()]
         problems += filter(None, [self._checks.cluster_files.problem()])
         leader = next((meta for meta in state.meta_nodes if meta.tcp_addr == leader_addr), None)
         if node.is_member and (leader is None or not node.metadata.has_leader()):
@@ -157,11 +157,14 @@ class ClusterStatus:
             return str(error)
 
 
-def _broken_links(unreached: Iterable[tuple[str, str]], rows: Iterable[dict[str, Any]]) -> list[str]:
-    """A problem for each node that another one does not reach, unless it is down for all."""
-    down = {row["tcp_addr"] for row in rows if row["state"] == "down"}
+def _broken_links(unreached: Iterable[tuple[str, str]], rows: Collection[dict[str, Any]]) -> list[str]:
+    """A problem for each node that another one does not reach, unless it is down for all nodes, or paused."""
+    down = {row["tcp_addr"] for row in rows if row["state"] == "down" or row["paused_s"]}
+    paused = {row["tcp_addr"] for row in rows if row["paused_s"]}
     return [
-        f"{one} does not reach {other}: mend the network between them" for one, other in unreached if other not in down
+        f"{one} does not reach {other}: mend the network between them"
+        for one, other in unreached
+        if other not in down and one not in paused
     ]
 
 

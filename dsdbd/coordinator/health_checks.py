@@ -21,18 +21,16 @@ if TYPE_CHECKING:
     from dsdbd.cluster.membership.failure_detector import FailureDetector
     from dsdbd.meta.state.meta_state import MetaState
 
-ABOUT_OTHERS = frozenset(("peers", "partition", "shards", "authentication", "backup", "machines"))
+ABOUT_OTHERS = frozenset(("peers", "partition", "shards", "authentication", "backup", "machines", "tls"))
 """Names of checks about other nodes; the status of the whole cluster finds these problems by itself."""
-
-_ELECTION_S = 10.0
-"""An election takes one to three seconds, the restart of an only meta node some more."""
 
 
 class ShardCounts(NamedTuple):
     """Live shards of a cluster, given the data nodes that are down.
 
     ``unavailable``: ids of shards without an owner that answers. ``under_replicated``: ids of shards with fewer such
-    owners than the policy asks for.
+    owners than the policy asks for. ``unwritable``: IDs of other shards that have too few reachable owners for the
+    retention policy's consistency level, because owners are paused.
     """
 
     groups: int
@@ -41,6 +39,7 @@ class ShardCounts(NamedTuple):
     under_replicated: Sequence[int]
     reads_to_spare: int | None = None
     writes_to_spare: int | None = None
+    unwritable: Sequence[int] = ()
 
     def to_spare(self) -> dict[str, int | None]:
         """How many more data nodes may go before a shard can no longer be read, or written; None without shards."""
@@ -54,6 +53,11 @@ class ShardCounts(NamedTuple):
         if self.under_replicated:
             have = _have(self.under_replicated)
             found.append(f"{have} fewer copies that answer than they should: {shard_list(self.under_replicated)}")
+        if self.unwritable:
+            found.append(
+                f"{_have(self.unwritable)} too few reachable owners for the consistency level of the retention policy, "
+                f"so writes fail until the paused node is started: {shard_list(self.unwritable)}"
+            )
         return found
 
 
@@ -66,6 +70,7 @@ def count_shards(state: MetaState, down: Collection[int], paused: Collection[int
     groups, total = set(), 0
     unavailable: list[int] = []
     under_replicated: list[int] = []
+    unwritable: list[int] = []
     reads: list[int] = []
     writes: list[int] = []
     most = len(state.data_nodes)
@@ -80,8 +85,10 @@ def count_shards(state: MetaState, down: Collection[int], paused: Collection[int
             unavailable.append(place.shard.id)
         elif sum(owner not in down or owner in paused for owner in owners) < wanted:
             under_replicated.append(place.shard.id)
+        elif writes[-1] < 0 and any(owner in paused for owner in owners):
+            unwritable.append(place.shard.id)
     least = min(reads, default=None), min(writes, default=None)
-    return ShardCounts(len(groups), total, unavailable, under_replicated, *least)
+    return ShardCounts(len(groups), total, unavailable, under_replicated, *least, unwritable)
 
 
 def _needed(consistency: str | None, owners: int) -> int:
@@ -106,12 +113,14 @@ class HealthChecks:
         if not node.is_member:
             yield Check("membership", FAIL, f"not a member of a cluster yet: {node.progress.waiting}")
         if node.metadata.backend is not None and not node.metadata.has_leader():
-            yield Check("leader", WARN if self._is_electing() else FAIL, self.no_leader())
+            yield Check("leader", WARN if self._detector.expects_leader() else FAIL, self.no_leader())
         for problem in (*node.warnings, *readable_secret_warnings(node.config)):
             yield Check("configuration", WARN, problem)
         yield from self._about_others()
         for problem in authentication.problems(node.metadata.state):
             yield Check("authentication", WARN, problem)
+        for problem in self._detector.protection_gaps():
+            yield Check("tls", WARN, problem)
         if problem := self.cluster_files.problem():
             yield Check("machines", WARN, problem)
         for problem in backups.problems(node.metadata.state, node.clock.now_ns()):
@@ -126,15 +135,14 @@ class HealthChecks:
         silent = self._detector.down_reasons()
         if not silent:
             return
-        if self._is_cut_off():
+        state, paused = self._node.metadata.state, self._node.paused_nodes()
+        if self._detector.is_cut_off() and silent.keys() - paused.values():
             others = len(self._detector.answer_ages_s())
             yield Check(
                 "partition",
                 WARN,
                 f"this node reaches {others - len(silent)} of {others} other nodes: it is cut off, or they are down",
             )
-        state = self._node.metadata.state
-        paused = {one.id: one.tcp_addr for one in lookups.paused_nodes(state, self._node.clock.now_ns())}
         for address, reason in sorted(silent.items()):
             if address not in paused.values():
                 yield Check("peers", WARN, f"{address} is down: {reason}")
@@ -142,24 +150,14 @@ class HealthChecks:
         for problem in count_shards(state, down, paused).problems() if down else ():
             yield Check("shards", WARN, problem)
 
-    def _is_cut_off(self) -> bool:
-        """Whether this node and those it reaches are no majority of three or more nodes."""
-        silent, others = len(self._detector.down_reasons()), len(self._detector.answer_ages_s())
-        return others > 1 and 2 * (1 + others - silent) <= 1 + others
-
-    def _is_electing(self) -> bool:
-        """Whether the leader has only just gone, so that there is another one, or the same after a restart, in seconds.
-
-        Meanwhile shards and fields that exist take points as always.
-        """
-        return self._detector.leaderless_s() < _ELECTION_S and not self._is_cut_off()
-
     def no_leader(self) -> str:
         """The sentence that says which meta nodes are missing."""
         raft = self._node.metadata.raft
         if raft is None:
             return "no meta node answers with a leader; metadata cannot change, stored points are served"
         status = raft.status()
+        if status.removed:
+            return "this node no longer has a vote and is about to follow the current voters; no action is required"
         if not status.is_voter:
             return f"this node has no vote, and no leader contacts it; the voters it knows: {', '.join(status.voters)}"
         missing = [peer.address for peer in status.peers if not peer.connected and peer.address in status.voters]
@@ -180,10 +178,10 @@ class HealthChecks:
             # Every request fails in this state (``MetadataCatchUp``), even if a leader is already known.
             return "this node has no metadata yet" if node.metadata.has_leader() else "no leader is elected"
         if purpose == "write":
-            if self._detector.leaderless_s() > 0 and not self._is_electing():
+            if not self._detector.expects_leader():
                 return self.no_leader() if node.metadata.leader() else "no leader is elected"
             store = self._storage.opened
             return next(iter([] if store is None else store.log_problems()), "")
-        if self._is_cut_off() and count_shards(node.metadata.state, self._detector.down()).unavailable:
+        if self._detector.is_cut_off() and count_shards(node.metadata.state, self._detector.down()).unavailable:
             return "this node is cut off from most others, and shards have no owner that it reaches"
         return ""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from dsdbd.cluster.membership.protections import protection_gaps
 from dsdbd.coordinator.cluster_status import set_clocks, unassigned_copies
 from dsdbd.meta import commands as c
 from tests.meta.placement.test_move_plans import cluster, owners
@@ -38,3 +39,9 @@ def test_replicas_to_come_and_to_go_are_those_that_nothing_is_done_about_yet() -
     (other,) = {1, 2, 3} - {*held}
     assert machine.give(c.BeginMoves((c.ShardMove(shard, other),))).ok
     assert unassigned_copies(machine.state) == (shards - 1, 0)
+
+
+def test_nodes_that_do_not_need_encryption_are_not_reported() -> None:
+    assert list(protection_gaps({"a": {"encryption": True, "https": False}, "b": {"https": False}, "c": {}})) == []
+    (message,) = protection_gaps({"a": {"encryption": True}, "b": {"encryption": False}, "c": {}})
+    assert message.startswith("TLS between nodes is enabled on a but not on b,")

@@ -29,6 +29,7 @@ from dsdbd.cluster.membership.peer_state import (
     clock_ahead_s,
     clock_problems,
 )
+from dsdbd.cluster.membership.protections import own_protections, protection_gaps
 from dsdbd.cluster.membership.watched_peer import WatchedPeer
 from dsdbd.cluster.rpc.channel import Lane, PeerUnreachable
 from dsdbd.cluster.rpc.link_quality import DOUBT_S, LinkQuality
@@ -48,6 +49,8 @@ _TICK_S = 0.2
 _LEAST_PAUSE_S = 0.05
 _DOWN_PROBE_S = 1.0
 """Time-out of a probe of a node that is down and sends nothing; the next probe follows at once."""
+_ELECTION_S = 10.0
+"""How long a new leader is expected. An election takes up to three seconds; restarting the only meta node, longer."""
 _START_S = 5.0
 """Peers that this node finds so soon after its start may still count it as down."""
 
@@ -67,6 +70,7 @@ class FailureDetector:
         self._began_s = time.monotonic()
         self._is_excluded = self._misses_writes = False
         self._absences = 0
+        self.protections = own_protections(node)
         self.counters = dict.fromkeys(("looks", "downs", "returns"), 0)
         self._on_up: list[Callable[[int], None]] = []
         self._on_serving: list[Callable[[int], None]] = []
@@ -162,6 +166,32 @@ class FailureDetector:
         if self._node.metadata.has_leader():
             self._led_s = now_s
         return now_s - self._led_s
+
+    def is_cut_off(self) -> bool:
+        """Return whether this node reaches no majority of a cluster of three or more nodes."""
+        reached, others = sum(not one.state.is_down for one in self._watched.values()), len(self._watched)
+        return others > 1 and 2 * (1 + reached) <= 1 + others
+
+    def expects_leader(self) -> bool:
+        """Return whether there is a leader, or the leader was lost so recently that a new one is expected in seconds.
+
+        A node without a vote cannot observe an election, so it also requires a reachable voter that expects a leader.
+        The exception is a cluster with one meta node, which is unreachable during every restart.
+        """
+        metadata = self._node.metadata
+        if self.leaderless_s() == 0:
+            return True
+        if self.leaderless_s() >= _ELECTION_S or self.is_cut_off():
+            return False
+        if metadata.raft is not None or len(metadata.state.meta_nodes) == 1:
+            return True
+        peers = [self._watched.get(one.uuid) for one in metadata.state.meta_nodes]
+        return any(one is not None and not one.state.is_down and one.expects_leader for one in peers)
+
+    def protection_gaps(self) -> list[str]:
+        """Return a message for each kind of encryption that only some of the reachable nodes use."""
+        peers = {one.address: one.protections for one in self._watched.values() if not one.state.is_down}
+        return list(protection_gaps({self._node.addresses.tcp: self.protections, **peers}))
 
     def down_reasons(self) -> dict[str, str]:
         """Why each node that is down counts as down, by its address."""
@@ -450,6 +480,7 @@ class FailureDetector:
             watched.excludes_us, watched.owes_writes = answer.left_out, answer.owes
             watched.recovered_ns, watched.cluster_file = answer.recovered_ns, answer.cluster_file
             watched.is_full = answer.full
+            watched.expects_leader, watched.protections = answer.expects_leader, answer.protections
             # So that the versions of a node that has just joined are newer than those that others confirmed before.
             _tell_each([partial(callback, answer.version) for callback in self._on_version])
             # Not by reading the wall clock again, which may have been set meanwhile.

@@ -241,6 +241,10 @@ class ProbeAnswer(msgspec.Struct, frozen=True):
     recovered_ns: int = 0
     full: bool = False
     known_at: str = ""
+    expects_leader: bool = True
+    """Whether it votes, and has a leader or expects one within seconds. Earlier versions do not send this."""
+    protections: dict[str, bool] = {}
+    """As returned by ``own_protections``."""
 
 
 def encode(message: msgspec.Struct) -> bytes:

@@ -53,7 +53,7 @@ async def follow_setting(node: LocalNode, membership: Admission) -> None:
             await asyncio.sleep(until_beat_s(_LOOK_S))
             continue
         if wanted and was_dropped(state, node.uuid):
-            log.warning("this node has no vote any more; another one can get it by joining as a new node")
+            log.warning("the meta role of this node was dropped, so [meta] enabled has no effect")
             return
         pause_s = _LOOK_S
         # Before that, nodes of an earlier version take every meta node for a voter.

@@ -47,6 +47,8 @@ class WatchedPeer(msgspec.Struct):
     recovered_ns: int = 0
     """The last recovery of the metadata that it knows."""
     is_full: bool = False
+    expects_leader: bool = True
+    protections: dict[str, bool] = {}
     cluster_file: str = ""
     """Digest of the file for all machines that it was started with; empty without one."""
 

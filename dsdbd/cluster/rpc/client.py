@@ -125,6 +125,10 @@ class PeerClient:
         moved = self._moved.get(address)
         return address if moved is None or moved[1] < time.monotonic() else moved[0]
 
+    def is_down(self, address: str) -> bool:
+        """Return whether the failure detector considers a peer down."""
+        return self.current(address) in self._down
+
     def lately_away(self, address: str) -> bool:
         """Whether to ask another replica first: the peer is down, its circuit is open, or it failed a moment ago."""
         if address in self._down:

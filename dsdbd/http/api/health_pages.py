@@ -84,13 +84,14 @@ class HealthPages:
 
     async def _health(self, _: web.Request) -> web.StreamResponse:
         """The node's own health as JSON: 200 for pass and warn, 503 for fail."""
-        checks = self._node.health.failed()
+        node = self._node
+        checks = node.health.failed()
         status = FAIL if any(check.status == FAIL for check in checks) else WARN if checks else PASS
         page = {
             "name": "dsdb",
             "message": checks[0].message if checks else "ready for queries and writes",
             "checks": [check._asdict() for check in checks],
-            "notices": recovery.notices(self._node.metadata.state, self._node.clock.now_ns()),
+            "notices": [*recovery.notices(node.metadata.state, node.clock.now_ns()), *node.health.notices()],
             "status": status,
             "version": INFLUXDB_VERSION,
             "dsdb_version": VERSION,

@@ -70,6 +70,8 @@ class MembershipHandlers:
             full=node.disks.is_short("data", "wal"),
             cluster_file=services.cluster_files.digest,
             known_at="" if prober_disk is None else node.peers.current(prober_disk.address),
+            expects_leader=node.metadata.raft is not None and services.detector.expects_leader(),
+            protections=services.detector.protections,
         )
         return encode(answer)
 

@@ -48,19 +48,24 @@ class MetadataHandlers:
         if not text.isdigit():
             raise RequestError("index must be a number")
         metadata = self._node.metadata
-        leader, is_newer = metadata.leader(), False
-        # A change of the leader also ends the poll: the follower's health depends on it.
-        for _slice in range(round(LONG_POLL_S / _LEADER_CHECK_S)):
-            is_newer = await metadata.wait_index(int(text) + 1, _LEADER_CHECK_S)
-            if is_newer or metadata.leader() != leader:
+        # The follower's readiness depends on the leader, so the poll lasts only while both nodes know the same leader.
+        # Earlier versions do not send the parameter.
+        known = request.query.get("leader", self._leader())
+        for _slice in range(round(LONG_POLL_S / _LEADER_CHECK_S) if request.query.get("leader") != "" else 0):
+            if self._leader() != known or await metadata.wait_index(int(text) + 1, _LEADER_CHECK_S):
                 break
-        head = metadata.leader().encode() + b"\n"
-        if not is_newer:
+        head = self._leader().encode() + b"\n"
+        if metadata.state.index <= int(text):
             return web.Response(body=head)
         state = metadata.state
         if self._encoded_state[0] is not state:
             self._encoded_state = (state, encode_state(state))
         return web.Response(body=head + self._encoded_state[1])
+
+    def _leader(self) -> str:
+        """Return the address of the leader, or an empty string unless a majority follows it."""
+        metadata = self._node.metadata
+        return metadata.leader() if metadata.has_leader() else ""
 
     def _require_vote(self) -> None:
         """Raise Unavailable on a node without a vote: followers that forward to each other could form a loop."""

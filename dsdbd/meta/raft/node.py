@@ -56,7 +56,7 @@ class RaftNode:
     on the Raft thread; every coroutine may be awaited on any loop of any thread.
 
     ``on_fatal`` is called once, when the node stopped by itself and the daemon should stop with the given error.
-    ``on_refused(peer, sentence)`` tells the operator about a peer of another cluster, secret, address or membership;
+    ``on_refused(peer, sentence)`` tells the operator about a peer of another cluster, secret or address;
     the same sentence at most once a minute. ``creates`` recognises commands that create something, which a disk that
     runs full refuses first.
     """
@@ -171,7 +171,6 @@ class RaftNode:
         self._ticker = Ticker(self._core, self._after_tick, self._fail)
         self._transport.on_activity = self._ticker.kick
         self._transport.on_wanted = self._dialing.start
-        self._transport.on_not_a_member = self._report_not_a_member
         self._transport.open_for_messages = True
         self._running = True
         self._ticker.start()
@@ -467,10 +466,3 @@ class RaftNode:
     def _report_refusal(self, peer: str, sentence: str) -> None:
         if self._on_refused is not None and self._refusals.allow((peer, sentence), monotonic_s()):
             self._on_refused(peer, sentence)
-
-    def _report_not_a_member(self, peer: str) -> None:
-        self._report_refusal(
-            peer,
-            f"{peer} leads cluster {self._cluster_id!r} and says that this node ({self.self_address}) is not a member "
-            "of it; switch it off, or move its directories to another place and join again as a new node",
-        )

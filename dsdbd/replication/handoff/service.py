@@ -19,6 +19,7 @@ import structlog
 
 from dsdbd import limits
 from dsdbd.cluster.clocks.agreed_time import TOLERANCE_NS
+from dsdbd.cluster.health import NOTICE, WARN, Check
 from dsdbd.cluster.load.backoff import Backoff
 from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.decoding import decode_json
@@ -92,7 +93,7 @@ class HintedHandoff:
         self.is_open = False
         """Whether this node stores hints: not before ``open``, and never where its configuration disables them."""
         detector.on_serving(self.wake)
-        node.health.register_warnings("handoff", self.problems)
+        node.health.register(self._checks)
 
     async def open(self) -> None:
         """Open the queues of earlier runs. Raises OSError."""
@@ -221,18 +222,19 @@ class HintedHandoff:
         # Copied in one step: the event loop may add to it meanwhile.
         return any(shard_id in (None, key.shard_id) for key in tuple(self._lost_hints.get(owner, ())))
 
-    def problems(self) -> list[str]:
-        """Warnings for /health: hints that wait, and shards that need repair."""
+    def _checks(self) -> list[Check]:
+        """Report queued hints and shards that need repair. Both are expected for a node that is paused."""
         found = []
         for owner, target in sorted(self._targets.items()):
             if not target.queue.empty:
                 size = target.queue.size_bytes
-                found.append(f"{size} bytes of writes are kept for data node {owner} until it is back")
+                found.append((owner, f"{size} bytes of writes are kept for data node {owner} until it is back"))
         for owner, keys in sorted(self._lost_hints.items()):
             if keys:
                 shards = ", ".join(str(key.shard_id) for key in sorted(keys, key=_number)[:10])
-                found.append(f"data node {owner} lacks points that nobody keeps for it, of shards {shards}")
-        return found
+                found.append((owner, f"data node {owner} lacks points that nobody keeps for it, of shards {shards}"))
+        paused = self._node.paused_nodes()
+        return [Check("handoff", NOTICE if owner in paused else WARN, message) for owner, message in found]
 
     # --- delivery
 

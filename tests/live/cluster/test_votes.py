@@ -41,6 +41,8 @@ def test_a_lost_voter_is_replaced_and_the_role_follows_the_setting(cluster: Clus
     lost.start()
     wait_until(lambda: ["d"] in lost.rows("SHOW DATABASES"), "the former voter follows")
     assert voters(lost) == now
+    assert "directories" not in lost.log, "a member that only lost its vote must keep its data"
+    assert "refused" not in [check["name"] for check in lost.get("/health").json["checks"]]
     lost.rows("CREATE DATABASE e")
 
     # The role ends and comes back with the setting, the vote with it.

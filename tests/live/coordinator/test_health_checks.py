@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
@@ -9,10 +10,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from tests.live.daemons import Cluster, wait_until
+from tests.helpers.certificates import make_certificate
+from tests.live.daemons import Cluster, request, wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
     from tests.live.daemons import Daemon
 
@@ -160,3 +163,50 @@ def test_a_cluster_without_a_leader_answers_queries(nodes: list[Daemon]) -> None
         node.start(wait=False)
     for node in nodes[1:]:
         node.wait_ready()
+
+
+def test_the_consequences_of_a_pause_are_notices(nodes: list[Daemon]) -> None:
+    first, _, third = nodes
+    first.query("DROP DATABASE one")
+    number = next(row["data_id"] for row in first.status()["nodes"] if row["tcp_addr"] == third.address)
+
+    def order(op: str) -> None:
+        answer = request("POST", first.url("/cluster/apply"), json.dumps({"op": op, "node": number}).encode())
+        assert answer.status == 200, answer.body
+
+    order("pause")
+    assert third.stop() == 0
+    assert first.write("m v=2 2", db="three").status == 204
+    hints = f"kept for data node {number}"
+    wait_until(lambda: hints in str(first.get("/health").json["notices"]), "hints are a notice", DEADLINE_S)
+    wait_whole(nodes[:2])
+    assert hints in str(first.status()["notices"])
+    assert first.metric("dsdb_health_problems") == 0
+
+    # A pause that makes writes fail is a problem.
+    first.rows("ALTER RETENTION POLICY autogen ON three CONSISTENCY all")
+    wait_until(lambda: "writes fail" in str(checks(first).get("shards")), "the blocked writes are reported")
+    assert "writes fail" in str(first.status()["problems"])
+    first.rows("ALTER RETENTION POLICY autogen ON three CONSISTENCY one")
+
+    order("resume")
+    assert {"handoff", "peers", "shards"} <= checks(first).keys()
+    third.start()
+
+
+def test_tls_on_only_some_nodes(nodes: list[Daemon], tmp_path: Path) -> None:
+    first, second, third = nodes
+    make_certificate(pem := tmp_path / "node.pem")
+    plain = third.settings
+    assert third.stop() == 0
+    third.settings = {
+        "http": ["https-enabled = true", f'https-certificate = "{pem}"'],
+        "cluster": ['encryption = "never"'],
+    }
+    third.start(wait=False)
+    (message,) = wait_until(lambda: checks(first).get("tls"), "the difference is reported", DEADLINE_S)
+    assert f"enabled on {third.address} but not on {', '.join(sorted([first.address, second.address]))}," in message
+    wait_until(lambda: second.status()["problems"].count(message) == 1, "the status lists it once")
+    assert third.stop() == 0
+    third.settings = plain
+    third.start()

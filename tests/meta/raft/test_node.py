@@ -178,8 +178,7 @@ def test_a_node_removed_while_it_was_down_learns_of_it_from_the_leader(tmp_path)
         assert away.address not in leader.node._transport._reach_until_s
         again = await Member(away.address, tmp_path / str(members.index(away) + 1), [away.address]).start()
         await eventually(lambda: again.node.status().removed)
-        await eventually(lambda: again.refused)
-        assert "is not a member" in again.refused[0][1]
+        assert not again.refused, "losing a vote is not a fault"
         await again.stop()
         for member in members:
             await member.stop()

@@ -62,7 +62,6 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
         self.learners: dict[str, Node] = {}
         self.last_contact_s: dict[str, float] = {}
         self.on_activity: Callable[[], None] = lambda: None
-        self.on_not_a_member: Callable[[str], None] = lambda _peer: None
         self.on_wanted: Callable[[], None] = lambda: None
         self._node_of: dict[Link, Node] = {}
         self._reach_until_s: dict[str, float] = {}
@@ -202,7 +201,6 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
         self.last_contact_s[link.peer] = link.last_received_s
         if message["type"] == "not_a_member":
             self.core.told_not_a_member()
-            self.on_not_a_member(link.peer)
             return
         if node is None or not self.open_for_messages:
             return

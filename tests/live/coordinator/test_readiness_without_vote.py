@@ -1,0 +1,55 @@
+"""A node without a vote follows the readiness of the voters."""
+
+from __future__ import annotations
+
+import os
+import signal
+from typing import TYPE_CHECKING
+
+import pytest
+
+from tests.live.daemons import wait_until
+
+if TYPE_CHECKING:
+    from tests.live.daemons import Cluster, Daemon
+
+pytestmark = pytest.mark.slow
+
+
+def send(number: signal.Signals, *nodes: Daemon) -> None:
+    for node in nodes:
+        assert node.process is not None
+        os.kill(node.process.pid, number)
+
+
+def test_no_election_is_expected_while_all_voters_hang(cluster: Cluster) -> None:
+    voters = cluster.grow(2)
+    # With three of five nodes reachable, a follower does not consider itself cut off.
+    followers = [cluster.add(join=[voters[0].meta_address], settings={"meta": ["enabled = false"]}) for _ in range(3)]
+    for follower in followers:
+        follower.start()
+    follower = followers[0]
+    wait_until(lambda: follower.metric("dsdb_peer_up") == 4, "the follower knows all nodes")
+
+    def leader_check() -> list[str]:
+        checks = follower.get("/health").json["checks"]
+        both_down = sum(check["name"] == "peers" for check in checks) >= 2
+        return [check["status"] for check in checks if check["name"] == "leader" and both_down]
+
+    send(signal.SIGSTOP, *voters)
+    try:
+        assert wait_until(leader_check, "the follower has lost the leader") == ["fail"]
+        assert follower.get("/ready").status == 503
+    finally:
+        send(signal.SIGCONT, *voters)
+    follower.wait_ready()
+
+    # The remaining voter may still consider itself the leader, but it has no majority.
+    leader = cluster.leader()
+    other = next(voter for voter in voters if voter is not leader)
+    send(signal.SIGSTOP, other)
+    try:
+        wait_until(lambda: not follower.metric("dsdb_leader_known"), "the follower has lost the leader")
+    finally:
+        send(signal.SIGCONT, other)
+    wait_until(lambda: follower.metric("dsdb_leader_known"), "the follower knows the new leader")
