@@ -12,8 +12,9 @@ import pyarrow.parquet as pq
 from msgspec.structs import replace
 
 from dsdb_cli.errors import BadAnswer, ConnectionFailed, RequestRefused, ShellError
-from dsdbd.backup.directory import BackupDirectory, manifest_name
+from dsdbd.backup.directory import BackupDirectory, Removal, manifest_name
 from dsdbd.backup.files.destination import open_destination
+from dsdbd.backup.retention import BackupAge, expendable, newest_whole
 from dsdbd.backup.shard import open_shard, paths_of
 from dsdbd.cluster.load.rate_limiter import RateLimiter
 from dsdbd.coordinator.backup.manifest import (
@@ -75,6 +76,7 @@ class Backup:
     def run(self) -> None:
         """Make the backup. Raises ShellError, CorruptData, OSError; a failed backup leaves the directory as it was.
 
+        The exception is a full destination, which loses the backups that this one would have outdated.
         A crash leaves files without a manifest, which the next backup removes.
         """
         scope = self._options.scope
@@ -83,21 +85,73 @@ class Backup:
         if self._options.after_ns is not None:
             self._require_backup_of(self._options.after_ns)
         with self._directory.files.locked():
-            self._number = self._directory.begin()
-            self._read_earlier_manifests(contents.cluster_id)
-            try:
-                shards = self._copy_shards(contents.shards)
-                self._finish(contents, shards)
-            except BaseException:
-                self._discard()
-                raise
-            removed = self._remove_outdated()
+            shards = self._write_making_room(contents)
+            if self._options.keep:
+                self._report_removal(self._directory.remove_outdated(self._options.keep, self._options.every_ns))
         self._tell_node()
-        self._summarize(shards, removed)
+        self._summarize(shards)
 
-    def _remove_outdated(self) -> list[int]:
-        options = self._options
-        return self._directory.remove_outdated(options.keep, options.every_ns) if options.keep else []
+    def _write_making_room(self, contents: Contents) -> list[ShardRecord]:
+        """Write the backup. If the destination is full, apply retention early and retry."""
+        files, keep = self._directory.files, self._options.keep
+        while True:
+            try:
+                return self._write(contents)
+            except (OSError, ShellError) as error:
+                if not (keep and files.is_full(error)):
+                    raise
+                if obstacle := self._make_room(contents):
+                    cause = error.message if isinstance(error, ShellError) else f"{files.place} is full"
+                    raise ShellError(f"{cause}; {obstacle}") from error
+
+    def _write(self, contents: Contents) -> list[ShardRecord]:
+        self._number = self._directory.begin()
+        self._stored, self._earlier, self._copied_files, self._copied_bytes = {}, {}, 0, 0
+        self._read_earlier_manifests(contents.cluster_id)
+        try:
+            shards = self._copy_shards(contents.shards)
+            self._finish(contents, shards)
+        except BaseException:
+            self._discard()
+            raise
+        return shards
+
+    def _make_room(self, contents: Contents) -> str:
+        """Remove the backups that this backup would outdate; return the reason if none can be removed."""
+        options, ages = self._options, self._directory.ages()
+        planned = BackupAge(options.scope, contents.taken_ns, options.since_ns is None)
+        numbers = expendable(ages, planned, options.keep, options.every_ns)
+        last = newest_whole(ages, options.scope)
+        if last is None or not numbers:
+            if last is not None and any(number < last and age.scope == options.scope for number, age in ages.items()):
+                return "retention keeps all remaining backups: add space, or lower -keep ([backup] keep)"
+            return "retention never removes the last backup: add space, or use a larger destination"
+        if damage := self._first_damage(last):
+            return f"older backups are kept, because the newest one is not intact: {damage}; add space"
+        removal = self._directory.remove(numbers)
+        if not removal.removed:
+            return f"{_names(removal.in_use)} cannot be removed during a restore or verification: retry afterwards"
+        self._report(f"{self._directory.files.place} is full: removed {_names(removal.removed)} early, and retrying")
+        return ""
+
+    def _first_damage(self, number: int) -> str:
+        """Check the files of a backup; return the first problem, or an empty string."""
+        files, shards = self._directory.files, self._directory.read(number).shards
+        if files.keeps_content:
+            sizes = files.sizes()
+            lost = (one.path for shard in shards for one in shard.files if sizes.get(one.path) != one.size_bytes)
+            return next((f"{files.shown(path)} is missing or truncated" for path in lost), "")
+        for shard in shards:
+            with files.near(paths_of(shard)) as near:
+                if damages := self._directory.damages(shard, near):
+                    return damages[0]
+        return ""
+
+    def _report_removal(self, removal: Removal) -> None:
+        if removal.removed:
+            self._report(f"removed older backups but the newest {self._options.keep}: {_names(removal.removed)}")
+        if removal.in_use:
+            self._report(f"kept until a later backup, because a restore is reading them: {_names(removal.in_use)}")
 
     def _require_backup_of(self, after_ns: int) -> None:
         """Raise ShellError where the place has lost its backups, as the mount point of a missing disk has."""
@@ -334,7 +388,7 @@ class Backup:
                 + (f", and {len(differences) - 1} more" if len(differences) > 1 else "")
             )
 
-    def _summarize(self, shards: list[ShardRecord], removed: list[int]) -> None:
+    def _summarize(self, shards: list[ShardRecord]) -> None:
         files = [file for shard in shards for file in shard.files if file.path]
         rows, size_bytes = sum(file.rows for file in files), sum(file.size_bytes for file in files)
         self._report(
@@ -347,10 +401,11 @@ class Backup:
                 f"{len(missing)} files with {sum(file.rows for file in missing)} rows were written before the time of "
                 f"-since and are not in {self._directory.files.place}: restore an earlier backup first"
             )
-        if removed:
-            names = ", ".join(manifest_name(number) for number in removed)
-            self._report(f"removed older backups but the newest {self._options.keep}: {names}")
         self._report("backup complete")
+
+
+def _names(numbers: list[int]) -> str:
+    return ", ".join(map(manifest_name, numbers))
 
 
 def _identity_of(shard: ShardRecord, file: FileRecord) -> _FileIdentity:

@@ -2,22 +2,26 @@
 
 ``meta.NN`` is written last. The files of an interrupted backup have its number, and the next backup removes them. It
 also completes an interrupted removal of an old backup, whose manifest is ``meta.NN.pending``.
+
+A reader protects a manifest first and then checks that it exists. Retention renames a manifest first and then checks
+that it is unprotected. Whichever order these steps take, the reader either keeps all files or never starts.
 """
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import os
 import re
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
-from dsdbd.backup.retention import age_of, outdated, referenced_paths
+from dsdbd.backup.retention import BackupAge, age_of, outdated, referenced_paths
 from dsdbd.coordinator.backup.manifest import decode_manifest, encode_manifest, number_of
 from dsdbd.errors import CorruptData, NotFound
 from dsdbd.storage.path_names import escape_name
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterable, Iterator, Mapping
     from pathlib import Path
 
     from dsdbd.backup.files.backup_files import BackupFiles
@@ -28,6 +32,13 @@ _SHARD_DIRECTORY = re.compile(r".+\.[0-9]{5,20}\.([0-9]{2,6})(\.pending)?")
 """Version 0.1.0 wrote to directories that end in ``.pending`` until a shard was complete."""
 _PENDING_MANIFEST = re.compile(r"meta\.[0-9]{2,6}\.pending")
 _PIECE_BYTES = 1 << 20
+
+
+class Removal(NamedTuple):
+    """The numbers of the outdated backups that were removed, and of those that remain because they are being read."""
+
+    removed: list[int]
+    in_use: list[int]
 
 
 class BackupDirectory:
@@ -89,29 +100,51 @@ class BackupDirectory:
         """
         self.files.write(manifest_name(number), encode_manifest(manifest))
 
-    def remove_outdated(self, keep: int, every_ns: int = 0) -> list[int]:
-        """Remove the backups that ``outdated`` names; returns their numbers.
+    def ages(self) -> dict[int, BackupAge]:
+        """Return what retention needs to know about each backup. Raises CorruptData."""
+        return {number: age_of(self.read(number)) for number in self.numbers()}
 
-        Files that another backup refers to stay. After a crash the manifests end in ``.pending`` and count as backups
-        no more; the next backup removes the rest of their files. Raises CorruptData, before anything is removed, where
-        a manifest cannot be read.
+    @contextlib.contextmanager
+    def protect(self, numbers: Iterable[int]) -> Iterator[str]:
+        """Keep retention from removing backups during the block; yields the reason if that is not possible.
+
+        The caller must check afterwards that the backups still exist.
         """
-        removed = outdated({number: age_of(self.read(number)) for number in self.numbers()}, keep, every_ns)
+        with contextlib.ExitStack() as stack:
+            problems = [stack.enter_context(self.files.protect(manifest_name(number))) for number in numbers]
+            yield next(filter(None, problems), "")
+
+    def remove_outdated(self, keep: int, every_ns: int = 0) -> Removal:
+        """Remove the backups that ``outdated`` selects.
+
+        Raises CorruptData, before anything is removed, if a manifest cannot be read.
+        """
+        return self.remove(outdated(self.ages(), keep, every_ns))
+
+    def remove(self, numbers: list[int]) -> Removal:
+        """Remove backups unless they are being read. Files that another backup references are kept.
+
+        After a crash the manifests end in ``.pending`` and are no longer backups; the next backup removes their files.
+        """
+        protected = self.files.protected({name: name for name in map(manifest_name, numbers)})
+        in_use = [number for number in numbers if manifest_name(number) in protected]
+        removed = [number for number in numbers if number not in in_use]
         for number in removed:
             self.files.rename(manifest_name(number), manifest_name(number) + PENDING)
         self._remove_pending()
-        return removed
+        return Removal(removed, in_use)
 
     def _remove_pending(self) -> None:
-        """Remove the files that only pending manifests refer to, then these manifests.
+        """Remove the files that only unprotected pending manifests reference, and then these manifests.
 
-        A manifest may be there under both names, because a bucket renames by copying: then its files stay.
+        A manifest may exist under both names, because a bucket renames by copying. Its files are kept in that case.
         """
-        pending = sorted(name for name in self.files.names() if _PENDING_MANIFEST.fullmatch(name))
+        pending = {name.removesuffix(PENDING): name for name in self.files.names() if _PENDING_MANIFEST.fullmatch(name)}
         if not pending:
             return
-        referenced = referenced_paths(self.read(number) for number in self.numbers())
-        for manifest in pending:
+        in_use = [pending.pop(name) for name in self.files.protected(pending)]
+        referenced = referenced_paths(map(self._read, [*map(manifest_name, self.numbers()), *in_use]))
+        for manifest in sorted(pending.values()):
             paths = referenced_paths([self._read(manifest)]) - referenced
             self.files.remove(sorted(path for path in paths if _is_inside(path)))
             self.files.remove([manifest])

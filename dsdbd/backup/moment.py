@@ -48,18 +48,24 @@ class Moment(NamedTuple):
     number: int
     earlier: Manifest
     later: Manifest | None
+    later_number: int | None = None
+
+    @property
+    def numbers(self) -> list[int]:
+        """The numbers of the backups that a restore reads."""
+        return [self.number] if self.later_number is None else [self.number, self.later_number]
 
 
 def find_moment(numbers: Sequence[int], read: Callable[[int], Manifest], scope: Scope, at_ns: int) -> Moment | None:
     """The backups around a moment that hold all of ``scope``; None where none is from before it."""
-    later = None
+    later, later_number = None, None
     for number in sorted(numbers, reverse=True):
         manifest = read(number)
         if not _covers(manifest.scope, scope) or not all(shard.whole for shard in manifest.shards):
             continue
         if _newest_ns(manifest) <= at_ns:
-            return Moment(number, manifest, later)
-        later = manifest
+            return Moment(number, manifest, later, later_number)
+        later, later_number = manifest, number
     return None
 
 

@@ -11,7 +11,7 @@ import msgspec
 from dsdb_cli.errors import ShellError
 from dsdbd.backup.moment import databases_at, parts_at
 from dsdbd.backup.shard import open_stored, paths_of
-from dsdbd.backup.verify import checked_digests, choose_backup, open_directory
+from dsdbd.backup.verify import checked_digests, open_backup, open_directory
 from dsdbd.coordinator.backup.manifest import DatabaseEntry, add_digests, differing
 from dsdbd.coordinator.backup.restore_plan import Compared, Preparation, Prepared
 from dsdbd.errors import CorruptData
@@ -68,8 +68,11 @@ class Restore:
 
         Running an interrupted restore again completes it.
         """
+        with open_backup(self._directory, self._options, self._report) as moment:
+            self._restore(moment)
+
+    def _restore(self, moment: Moment) -> None:
         options = self._options
-        moment = choose_backup(self._directory, options, self._report)
         parts = parts_at(moment, options.scope, options.at_ns)
         shards = [part.record for part in parts]
         if not any(file.rows for shard in shards for file in shard.files if file.path):

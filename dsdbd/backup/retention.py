@@ -44,6 +44,22 @@ def outdated(backups: Mapping[int, BackupAge], keep: int, every_ns: int = 0) -> 
     return [number for number in same_scope if number < first or number in between]
 
 
+def expendable(backups: Mapping[int, BackupAge], planned: BackupAge, keep: int, every_ns: int = 0) -> list[int]:
+    """Return the backups that a full destination can lose early, because the ``planned`` backup would outdate them.
+
+    The newest whole backup of the scope is never among them, because the planned backup may still fail.
+    """
+    last = newest_whole(backups, planned.scope)
+    if last is None:
+        return []
+    return [number for number in outdated({**backups, max(backups) + 1: planned}, keep, every_ns) if number < last]
+
+
+def newest_whole(backups: Mapping[int, BackupAge], scope: Scope) -> int | None:
+    """Return the number of the newest backup of ``scope`` that omits no files."""
+    return max((number for number, age in backups.items() if age.scope == scope and age.is_whole), default=None)
+
+
 def referenced_paths(manifests: Iterable[Manifest]) -> set[str]:
     """Paths of the files that the manifests refer to, relative to the directory of the backups."""
     return {file.path for manifest in manifests for shard in manifest.shards for file in shard.files if file.path}

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from dsdbd.backup.files.local import name_file_in_errors
+from dsdbd.backup.files.backup_files import name_file_in_errors
 from dsdbd.errors import CorruptData
 from dsdbd.storage import ShardKey, StoreSettings
 from dsdbd.storage.blocks.tombstone import decode_tombstones, encode_tombstones

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -17,11 +18,38 @@ from dsdbd.errors import CorruptData, NotFound
 from dsdbd.text.bucket_address import is_bucket
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
     from dsdbd.backup.flags import RestoreOptions
     from dsdbd.coordinator.backup.manifest import Digests, Manifest, ShardRecord
     from dsdbd.storage.shard.replica import Replica
+
+
+@contextlib.contextmanager
+def open_backup(directory: BackupDirectory, options: RestoreOptions, report: Callable[[str], None]) -> Iterator[Moment]:
+    """Choose a backup, and protect it from retention during the block. Raises NotFound, CorruptData, ShellError."""
+    moment = choose_backup(directory, options, report)
+    with directory.protect(moment.numbers) as problem:
+        if problem:
+            report(
+                f"warning: cannot protect this backup from retention: {problem}. Pause backups to "
+                f"{directory.files.place} until this command has finished"
+            )
+        _require_backups(directory, moment)
+        try:
+            yield moment
+        except (OSError, CorruptData):
+            _require_backups(directory, moment)
+            raise
+
+
+def _require_backups(directory: BackupDirectory, moment: Moment) -> None:
+    """Raise NotFound if a backup has been removed since it was chosen."""
+    if removed := set(moment.numbers) - set(directory.numbers()):
+        raise NotFound(
+            f"{directory.shown(min(removed))} was removed while it was being read, probably by the retention of a "
+            "concurrent backup; pause backups to this destination, and choose a remaining backup with -list and -number"
+        )
 
 
 def choose_backup(directory: BackupDirectory, options: RestoreOptions, report: Callable[[str], None]) -> Moment:
@@ -75,14 +103,19 @@ def list_backups(options: RestoreOptions, show: Callable[[str], None]) -> None:
     directory = open_directory(options)
     directory.newest()
     for number in directory.numbers():
-        show(f"{manifest_name(number)}  {summary(directory.read(number))}")
+        # Retention may remove a backup concurrently.
+        with contextlib.suppress(NotFound):
+            show(f"{manifest_name(number)}  {summary(directory.read(number))}")
 
 
 def verify_backup(options: RestoreOptions, report: Callable[[str], None]) -> None:
     """Check the files of a backup as a restore does before it sends points. Raises NotFound, CorruptData, OSError."""
     directory = open_directory(options)
-    moment = choose_backup(directory, options, report)
-    shards = [part.record for part in parts_at(moment, options.scope, options.at_ns)]
+    with open_backup(directory, options, report) as moment:
+        _verify_shards(directory, [part.record for part in parts_at(moment, options.scope, options.at_ns)], report)
+
+
+def _verify_shards(directory: BackupDirectory, shards: list[ShardRecord], report: Callable[[str], None]) -> None:
     problems: list[str] = []
     for shard in shards:
         with directory.files.near(paths_of(shard)) as near:

@@ -139,7 +139,7 @@ class Backups:
         if code == 0:
             log.info("backup complete", destination=self._shown, report=_summary(report))
             return ""
-        problem = report.rpartition("\nbackup: ")[2].strip() or f"the program ended with {code}"
+        problem = f"\n{report}".rpartition("\nbackup: ")[2].strip() or f"the program ended with {code}"
         log.error("backup failed", reason=problem)
         return problem[:_MAX_PROBLEM_CHARACTERS]
 

@@ -12,6 +12,7 @@ import pytest
 
 from dsdb_cli.errors import EXIT_INTERRUPTED, RequestRefused, ShellError
 from dsdbd.backup import program
+from dsdbd.backup.files.local import LocalFiles
 from tests.backup.stand_in_node import back_up
 
 if TYPE_CHECKING:
@@ -141,3 +142,49 @@ def test_a_place_that_has_lost_its_backups_is_not_written_to(address: str, tmp_p
     back_up(address, "-after", "1970-01-01T00:00:00.000000005Z", place)
     with pytest.raises(ShellError, match="does not hold"):
         back_up(address, "-after", "1970-01-01T00:00:00.000000006Z", place)
+
+
+def limit_disk(monkeypatch: pytest.MonkeyPatch, directory: Path, files: int) -> None:
+    """Let the disk hold only this many segment files."""
+
+    def sync(fd: int) -> None:
+        if len(list(directory.rglob("*.parquet"))) > files:
+            at_a_segment(OSError(errno.ENOSPC, os.strerror(errno.ENOSPC)))(fd)
+
+    monkeypatch.setattr(os, "fsync", sync)
+
+
+def manifests(directory: Path) -> list[str]:
+    return sorted(path.name for path in directory.glob("meta.*"))
+
+
+def test_retention_makes_room_on_a_full_disk(address: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    kept = tmp_path / "kept"
+    limit_disk(monkeypatch, kept, 3)
+    for _ in range(4):
+        report = back_up(address, "-full", "-keep", "3", kept)
+    assert f"{kept} is full: removed meta.00 early, and retrying" in report
+    with pytest.raises(ShellError, match="is full; retention keeps all remaining backups"):
+        back_up(address, "-full", "-keep", "4", kept)
+    assert manifests(kept) == ["meta.01", "meta.02", "meta.03"]
+    limit_disk(monkeypatch, kept, 1)
+    with pytest.raises(ShellError, match="never removes the last backup"):
+        back_up(address, "-full", "-keep", "1", kept)
+    assert manifests(kept) == ["meta.03"]
+    assert program.run(["restore", "-verify", str(kept)], {}) == 0
+
+
+def test_a_full_disk_loses_no_backup_that_is_read_or_is_the_last_intact_one(
+    address: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    kept = tmp_path / "kept"
+    limit_disk(monkeypatch, kept, 2)
+    for _ in range(2):
+        back_up(address, "-full", kept)
+    with LocalFiles(kept).protect("meta.00"), pytest.raises(ShellError, match="cannot be removed during a restore"):
+        back_up(address, "-full", "-keep", "2", kept)
+    (newest,) = kept.glob("*.01/m/*.parquet")
+    newest.write_bytes(newest.read_bytes()[::-1])
+    with pytest.raises(ShellError, match="the newest one is not intact"):
+        back_up(address, "-full", "-keep", "2", kept)
+    assert manifests(kept) == ["meta.00", "meta.01"]

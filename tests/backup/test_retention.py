@@ -101,9 +101,9 @@ def files_of(root: Path) -> Sequence[str]:
 def test_files_that_a_newer_backup_names_stay(tmp_path: Path) -> None:
     directory = BackupDirectory(LocalFiles(tmp_path))
     fill(directory, tmp_path)
-    assert directory.remove_outdated(2) == [0]
+    assert directory.remove_outdated(2).removed == [0]
     assert files_of(tmp_path) == sorted([FILES[1][0], *FILES[2], "meta.01", "meta.02"])
-    assert directory.remove_outdated(1) == [1]
+    assert directory.remove_outdated(1).removed == [1]
     assert files_of(tmp_path) == sorted([*FILES[2], "meta.02"])
     assert not (tmp_path / "db.rp.00001.00").exists(), "no empty directory is left"
     assert directory.begin() == 3
@@ -147,5 +147,5 @@ def test_nothing_outside_of_the_directory_is_removed(tmp_path: Path) -> None:
         path.write_bytes(b"x")
     directory.finish(0, manifest(*strange))
     directory.finish(1, manifest())
-    assert directory.remove_outdated(1) == [0]
+    assert directory.remove_outdated(1).removed == [0]
     assert (tmp_path / "mine").exists() and (tmp_path / "backups" / "notes" / "a").exists()

@@ -25,7 +25,7 @@ def long_text(prefix: str, unit: str, suffix: str = "") -> str:
 @pytest.mark.parametrize(
     ("name", "method", "parts", "matches"),
     [
-        ("dsdbd.backup.files.bucket._AWS_ERROR", "fullmatch", ("", "AWS Error A"), 0),
+        ("dsdbd.backup.files.s3_errors._AWS_ERROR", "fullmatch", ("", "AWS Error A"), 0),
         ("dsdbd.config.cluster_file.document._COMMENT", "findall", ("", "/* "), 1),
         ("dsdbd.config.cluster_file.document._LAST_COMMA", "findall", ('"', '\\"'), 1),
         ("dsdbd.diagnosis.report.log_file._HUMAN_REQUEST", "match", ("", "[info]"), 0),

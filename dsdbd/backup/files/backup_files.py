@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, ClassVar
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
     from contextlib import AbstractContextManager
     from pathlib import Path
     from typing import BinaryIO
@@ -69,3 +70,32 @@ class BackupFiles(ABC):
     @abstractmethod
     def is_locked(self) -> bool:
         """Whether the lock of this process still holds: then nobody else has written files since."""
+
+    @abstractmethod
+    def protect(self, name: str) -> AbstractContextManager[str]:
+        """Announce during the block that a top-level file is being read, even if it is renamed in the meantime.
+
+        Yields an empty string, or the reason why other programs cannot be told. The file need not exist.
+        """
+
+    @abstractmethod
+    def protected(self, names: Mapping[str, str]) -> set[str]:
+        """Return the keys of ``names`` that a reader protects, and remove expired leases. Requires the lock.
+
+        ``names`` maps the name that a reader would have given to ``protect`` to the current name of the file.
+        """
+
+    @abstractmethod
+    def is_full(self, error: BaseException) -> bool:
+        """Return whether an error means that this destination has no space left."""
+
+
+@contextlib.contextmanager
+def name_file_in_errors(path: Path) -> Iterator[None]:
+    """Add the file name to an OSError of the block that has none, such as the error of a full disk."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno is None or error.filename is not None:
+            raise
+        raise OSError(error.errno, error.strerror, str(path)) from error

@@ -4,47 +4,42 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 import secrets
 import tempfile
-import threading
-from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pyarrow import fs
 
 from dsdb_cli.errors import ShellError
-from dsdbd.backup.files.backup_files import BackupFiles
+from dsdbd.backup.files import leases
+from dsdbd.backup.files.aws_settings import resolve_settings
+from dsdbd.backup.files.backup_files import BackupFiles, name_file_in_errors
+from dsdbd.backup.files.s3_errors import S3Error, parse_error
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Callable, Iterable, Iterator, Mapping
+    from contextlib import AbstractContextManager
     from typing import BinaryIO
 
     from dsdbd.text.bucket_address import BucketAddress
 
 _LOCK = "writing."
-"""Start of the name of a lock, which goes on with a random number."""
-_RENEW_S = 60.0
-_LOCK_ENDS = timedelta(minutes=10)
-"""A lock that was not renewed for so long, by the clock of the service, belongs to a program that is gone."""
+"""Prefix of the lease that a backup holds; a random number follows."""
 _TIMEOUT_S = 60.0
 _PIECE_BYTES = 1 << 20
-_AWS_ERROR = re.compile(r"(?>.*?AWS Error )([A-Z_]++)(?>.*? operation: )(.*?)(?: \(Request ID.*)?", re.DOTALL)
-_ADVICE = {
-    "NO_SUCH_BUCKET": "there is no such bucket: make it, or correct the name",
-    "ACCESS_DENIED": "the credentials do not allow it: let them list, read, write and delete there",
-    "INVALID_ACCESS_KEY_ID": "the service does not know the access key: check AWS_ACCESS_KEY_ID or ~/.aws/credentials",
-    "SIGNATURE_DOES_NOT_MATCH": "the secret key is wrong: check AWS_SECRET_ACCESS_KEY or ~/.aws/credentials",
-    "NETWORK_CONNECTION": "the service does not answer: check endpoint_override, scheme and region of the address",
-}
+_ERROR_BYTES = 16_384
+"""The library reads an error response into the buffer of the requested range, so the range must be large enough."""
+
+
+class BucketFull(ShellError):
+    """The service has no space left, or the bucket has reached its quota."""
 
 
 class BucketFiles(BackupFiles):
     """The objects below a path of a bucket. The service makes each object appear whole or not at all.
 
-    Credentials and what the address leaves out come from where AWS tools take them: AWS_ACCESS_KEY_ID,
-    AWS_SECRET_ACCESS_KEY, AWS_PROFILE, ~/.aws and so on.
+    The S3 library finds the credentials as AWS tools do; ``aws_settings`` resolves the other settings.
     """
 
     keeps_content = True
@@ -53,13 +48,13 @@ class BucketFiles(BackupFiles):
         super().__init__(str(address))
         self._root = f"{address.bucket}/{address.path}".rstrip("/")
         self._lock = ""
-        # Without a region the library asks the network for one, which only Amazon's own service needs.
-        region = address.region or (os.environ.get("AWS_REGION", "us-east-1") if address.endpoint else None)
+        self._settings = settings = resolve_settings(address, os.environ)
         with self._explained():
             self._system = fs.S3FileSystem(
-                region=region,
-                scheme=address.scheme or None,
-                endpoint_override=address.endpoint or None,
+                region=settings.region or None,
+                scheme=settings.scheme or None,
+                endpoint_override=settings.endpoint or None,
+                tls_ca_file_path=settings.ca_bundle or None,
                 request_timeout=_TIMEOUT_S,
                 # What is not sent yet would be held in memory without a limit.
                 background_writes=False,
@@ -77,7 +72,7 @@ class BucketFiles(BackupFiles):
 
     def read(self, path: str) -> bytes:
         """The content of a small file."""
-        with self._explained(), self._system.open_input_stream(self._at(path)) as source:
+        with self._explained(path), self._system.open_input_stream(self._at(path)) as source:
             return bytes(source.read())
 
     def write(self, path: str, content: bytes) -> None:
@@ -91,7 +86,7 @@ class BucketFiles(BackupFiles):
         if not self.is_locked():
             raise ShellError(
                 f"another backup has begun to write to {self.place}, because this one stood still for more than "
-                f"{_LOCK_ENDS.seconds // 60} minutes: run it again"
+                f"{leases.EXPIRY_S / 60:.0f} minutes: run it again"
             )
         with self._explained():
             target: Any = self._system.open_output_stream(self._at(path))
@@ -108,26 +103,38 @@ class BucketFiles(BackupFiles):
 
     def rename(self, path: str, new_path: str) -> None:
         """Rename a file at the top."""
-        with self._explained():
-            self._system.move(self._at(path), self._at(new_path))
+        # Not ``move``: it would report the failure of the directory marker that ``_deleting`` ignores.
+        with self._explained(path):
+            self._system.copy_file(self._at(path), self._at(new_path))
+        self.remove([path])
 
     def remove(self, paths: Iterable[str]) -> None:
         """Remove files and directories that become empty."""
         directories = set()
-        with self._explained():
-            for path in paths:
-                with contextlib.suppress(FileNotFoundError):
-                    self._system.delete_file(self._at(path))
-                if "/" in path:
-                    directories.add(path.split("/", 1)[0])
+        for path in paths:
+            with self._deleting(path):
+                self._system.delete_file(self._at(path))
+            if "/" in path:
+                directories.add(path.split("/", 1)[0])
         for name in sorted(directories):
             if not any(info.type is fs.FileType.File for info in self._listed(name, recursive=True)):
                 self.remove_tree(name)
 
     def remove_tree(self, name: str) -> None:
         """Remove a directory at the top."""
-        with self._explained(), contextlib.suppress(FileNotFoundError):
+        with self._deleting(name):
             self._system.delete_dir(self._at(name))
+
+    @contextlib.contextmanager
+    def _deleting(self, path: str) -> Iterator[None]:
+        """Ignore a missing object, and a full bucket's rejection of the directory marker that follows a deletion."""
+        with self._explained(path), contextlib.suppress(FileNotFoundError):
+            try:
+                yield
+            except OSError as error:
+                failure = parse_error(str(error))
+                if not (failure.is_full and failure.operation == "PutObject"):
+                    raise
 
     @contextlib.contextmanager
     def near(self, paths: Iterable[str]) -> Iterator[Mapping[str, Path]]:
@@ -142,7 +149,12 @@ class BucketFiles(BackupFiles):
             yield copies
 
     def _fetch(self, path: str, copy: Path) -> None:
-        with self._explained(), self._system.open_input_stream(self._at(path)) as source, copy.open("wb") as target:
+        with (
+            self._explained(path),
+            self._system.open_input_stream(self._at(path)) as source,
+            name_file_in_errors(copy),
+            copy.open("wb") as target,
+        ):
             while piece := source.read(_PIECE_BYTES):
                 target.write(piece)
 
@@ -155,39 +167,51 @@ class BucketFiles(BackupFiles):
         file, because another may take over from a program that stood still.
         """
         lock = _LOCK + secrets.token_hex(8)
-        self._renew(lock)
-        stop = threading.Event()
-        renewal = threading.Thread(target=self._keep, args=(lock, stop), name="dsdb-backup-lock", daemon=True)
-        try:
-            now = self._info(lock).mtime
-            for info in self._listed(""):
-                if info.base_name.startswith(_LOCK) and info.base_name != lock:
-                    if now - info.mtime < _LOCK_ENDS:
-                        raise ShellError(f"another backup is being written to {self.place}; wait for it to end")
-                    self.remove([info.base_name])
-            renewal.start()
+        with self._lease(lock):
+            if self._current_leases(lock, lambda name: name.startswith(_LOCK)):
+                raise ShellError(f"another backup is being written to {self.place}; wait for it to end")
             self._lock = lock
-            yield
-        finally:
-            self._lock = ""
-            stop.set()
-            if renewal.ident is not None:
-                renewal.join()
-            self.remove([lock])
+            try:
+                yield
+            finally:
+                self._lock = ""
 
     def is_locked(self) -> bool:
         """Whether no other backup has taken the lock from this one."""
         return not self._lock or self._info(self._lock).type is fs.FileType.File
 
-    def _keep(self, lock: str, stop: threading.Event) -> None:
-        while not stop.wait(_RENEW_S):
-            # Where it fails it is tried again a minute later.
-            with contextlib.suppress(OSError, ShellError):
-                self._renew(lock)
+    @contextlib.contextmanager
+    def protect(self, name: str) -> Iterator[str]:
+        """Write a lease, which requires write access to the bucket."""
+        with contextlib.ExitStack() as stack:
+            problem = ""
+            try:
+                stack.enter_context(self._lease(leases.reader_lease(name)))
+            except ShellError as error:
+                problem = error.message
+            yield problem
 
-    def _renew(self, lock: str) -> None:
-        with self.create(lock) as target:
-            target.write(b"A backup is being written here.\n")
+    def protected(self, names: Mapping[str, str]) -> set[str]:
+        """Return the files that have a current lease."""
+        current = map(leases.parse_reader_lease, self._current_leases(self._lock, leases.parse_reader_lease))
+        return {lease[0] for lease in current if lease is not None} & names.keys()
+
+    def is_full(self, error: BaseException) -> bool:
+        """Return whether the service has rejected an object for lack of space."""
+        return isinstance(error, BucketFull)
+
+    def _lease(self, name: str) -> AbstractContextManager[None]:
+        return leases.held(lambda: self.write(name, b""), lambda: self.remove([name]))
+
+    def _current_leases(self, lock: str, is_wanted: Callable[[str], object]) -> list[str]:
+        """Return the wanted leases that have not expired, and remove the others. ``lock`` gives the service's time."""
+        renewed = {info.base_name: info.mtime for info in self._listed("")}
+        if lock not in renewed:
+            raise ShellError(f"this backup has lost its lock on {self.place}: run it again")
+        wanted = [name for name in renewed if name != lock and is_wanted(name)]
+        expired = [name for name in wanted if (renewed[lock] - renewed[name]).total_seconds() >= leases.EXPIRY_S]
+        self.remove(expired)
+        return [name for name in wanted if name not in expired]
 
     # --- the service
 
@@ -195,22 +219,50 @@ class BucketFiles(BackupFiles):
         return f"{self._root}/{path}" if path else self._root
 
     def _info(self, path: str) -> Any:
-        with self._explained():
+        with self._explained(path):
             return self._system.get_file_info(self._at(path))
 
     def _listed(self, path: str, *, recursive: bool = False) -> list[Any]:
-        selector = fs.FileSelector(self._at(path), allow_not_found=True, recursive=recursive)
-        with self._explained():
-            return list(self._system.get_file_info(selector))
+        # ``allow_not_found`` would also hide that the bucket does not exist.
+        with contextlib.suppress(FileNotFoundError), self._explained():
+            return list(self._system.get_file_info(fs.FileSelector(self._at(path), recursive=recursive)))
+        return []
 
     @contextlib.contextmanager
-    def _explained(self) -> Iterator[None]:
-        """Turn errors of the service into sentences that name the place and what to do."""
+    def _explained(self, path: str = "") -> Iterator[None]:
+        """Raise an error of the service as a ShellError with its reason; ``path`` is the object concerned."""
         try:
             yield
         except OSError as error:
             if error.errno is not None:
                 raise
-            found = _AWS_ERROR.fullmatch(str(error))
-            reason = str(error) if found is None else _ADVICE.get(found[1], f"{found[1]}: {found[2]}")
-            raise ShellError(f"{self.place}: {reason}") from error
+            failure = parse_error(str(error))
+            if failure.lacks_reason:
+                failure = self._failure_of_listing() or (path and self._failure_of_get(path)) or failure
+            kind = BucketFull if failure.is_full else ShellError
+            raise kind(f"{self.place}: {failure.explain(self._settings.endpoint)}") from error
+
+    def _failure_of_listing(self) -> S3Error | None:
+        """Return the error of a listing, which has a reason if the credentials, the region or the account are wrong."""
+        try:
+            self._system.get_file_info(fs.FileSelector(self._root, allow_not_found=True))
+        except OSError as error:
+            return parse_error(str(error))
+        return None
+
+    def _failure_of_get(self, path: str) -> S3Error | None:
+        """Repeat a failed request for an object as a GET, whose error response contains the reason.
+
+        The library cannot always parse that response, because it pads it with the old contents of its buffer.
+        """
+        from pyarrow import ArrowInvalid, dataset
+
+        # A fragment of known size is the only way to make the library send a GET without a HEAD before it.
+        fragment = dataset.ParquetFileFormat().make_fragment(self._at(path), self._system, file_size=_ERROR_BYTES)
+        try:
+            fragment.ensure_complete_metadata()
+        except (OSError, ArrowInvalid) as error:
+            failure = parse_error(str(error))
+            if failure.operation and failure.code != "NoSuchKey" and not failure.lacks_reason:
+                return failure
+        return None

@@ -5,15 +5,17 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import os
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dsdb_cli.errors import ShellError
-from dsdbd.backup.files.backup_files import BackupFiles
+from dsdbd.backup.files import leases
+from dsdbd.backup.files.backup_files import BackupFiles, name_file_in_errors
 from dsdbd.system import durable_files
+from dsdbd.system.free_space import FULL_ERRNOS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
-    from pathlib import Path
     from typing import BinaryIO
 
 
@@ -103,13 +105,67 @@ class LocalFiles(BackupFiles):
         """The lock of a process ends with it."""
         return True
 
+    @contextlib.contextmanager
+    def protect(self, name: str) -> Iterator[str]:
+        """Take a shared lock on the file, and write a lease.
 
-@contextlib.contextmanager
-def name_file_in_errors(path: Path) -> Iterator[None]:
-    """Add the file's name to an OSError of the block that has none, as that of a full disk."""
+        The lock needs neither write access nor space, and ends with the process. The lease covers network file systems
+        whose locks other hosts cannot see. Either one is enough.
+        """
+        with contextlib.ExitStack() as stack:
+            try:
+                fcntl.flock(stack.enter_context((self._path / name).open("rb")), fcntl.LOCK_SH)
+                host, problem = _boot_id(), ""
+            except OSError as error:
+                host, problem = "", f"cannot lock {self.shown(name)}: {error.strerror}"
+            lease = self._path / leases.reader_lease(name, host)
+            with contextlib.suppress(OSError):
+                stack.enter_context(leases.held(lease.touch, lease.unlink))
+                problem = ""
+            yield problem
+
+    def protected(self, names: Mapping[str, str]) -> set[str]:
+        """Return the files that are locked, or that have a current lease of another host."""
+        found = {name for name, current in names.items() if _has_reader(self._path / current)}
+        for entry in self.names():
+            if (lease := leases.parse_reader_lease(entry)) is None:
+                continue
+            name, host = lease
+            with contextlib.suppress(FileNotFoundError):
+                # This host's readers hold the lock, too, so there is no need to wait for the lease of a crashed one.
+                is_local = bool(host) and host == _boot_id()
+                if not is_local and self._now_s() - (self._path / entry).stat().st_mtime < leases.EXPIRY_S:
+                    found.add(name)
+                elif not _has_reader(self._path / names.get(name, name)):
+                    (self._path / entry).unlink()
+        return found & names.keys()
+
+    def _now_s(self) -> float:
+        """Return the time of the file server, which also dates the leases."""
+        os.utime(self._path)
+        return self._path.stat().st_mtime
+
+    def is_full(self, error: BaseException) -> bool:
+        """Return whether a file in this directory could not be written for lack of space."""
+        if not isinstance(error, OSError) or error.errno not in FULL_ERRNOS:
+            return False
+        return Path(error.filename or "").is_relative_to(self._path)
+
+
+def _has_reader(path: Path) -> bool:
+    """Return whether a process holds a lock on the file."""
     try:
-        yield
+        # NFS grants an exclusive lock only on a file that is open for writing.
+        with path.open("r+b" if os.access(path, os.W_OK) else "rb") as file:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except OSError as error:
-        if error.errno is None or error.filename is not None:
-            raise
-        raise OSError(error.errno, error.strerror, str(path)) from error
+        return isinstance(error, BlockingIOError)
+    return False
+
+
+def _boot_id() -> str:
+    """Return the ID of the running kernel, which all processes that share its locks have in common."""
+    try:
+        return Path("/proc/sys/kernel/random/boot_id").read_text().strip().replace("-", "")
+    except OSError:
+        return ""

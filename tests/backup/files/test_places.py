@@ -3,16 +3,23 @@
 from __future__ import annotations
 
 import itertools
-from datetime import timedelta
+import os
+import subprocess
+import sys
 from typing import TYPE_CHECKING
 
 import pytest
+from msgspec.structs import replace
 
 from dsdb_cli.errors import ShellError
 from dsdbd.backup import program
 from dsdbd.backup.directory import BackupDirectory
-from dsdbd.backup.files import bucket
+from dsdbd.backup.files import leases
 from dsdbd.backup.files.destination import open_destination
+from dsdbd.backup.flags import parse_restore
+from dsdbd.backup.verify import open_backup
+from dsdbd.coordinator.backup.manifest import FileRecord
+from dsdbd.errors import NotFound
 from tests.backup.manifests import manifest, shard
 from tests.backup.stand_in_node import back_up
 from tests.helpers.buckets import bucket_service
@@ -97,7 +104,7 @@ def test_one_backup_at_a_time_is_written(place: Callable[[], BackupFiles]) -> No
 def test_a_lock_that_nobody_renews_is_taken_over(options: str, monkeypatch: pytest.MonkeyPatch) -> None:
     address = f"s3://backups/stale{options}"
     first, second = open_destination(address), open_destination(address)
-    monkeypatch.setattr(bucket, "_LOCK_ENDS", timedelta(seconds=-1))
+    monkeypatch.setattr(leases, "EXPIRY_S", -60.0)
     with first.locked():
         with second.locked():
             assert not first.is_locked()
@@ -122,5 +129,102 @@ def test_backups_in_a_bucket_are_made_listed_read_and_removed(
 
 
 def test_errors_of_a_bucket_name_it_and_say_what_to_do(options: str) -> None:
-    with pytest.raises(ShellError, match="s3://nosuch/x: there is no such bucket: make it"):
+    with pytest.raises(ShellError, match=r"s3://nosuch/x: NoSuchBucket: .*; create the bucket"):
         open_destination(f"s3://nosuch/x{options}").write("meta.00", b"")
+    with pytest.raises(ShellError, match="NoSuchBucket"):
+        open_destination(f"s3://nosuch/x{options}").names()
+
+
+def fill(files: BackupFiles, count: int) -> BackupDirectory:
+    """Write backups that have one file each."""
+    directory = BackupDirectory(files)
+    with files.locked():
+        for number in range(count):
+            path = f"db.rp.00001.{number:02d}/m/1"
+            with files.create(path) as target:
+                target.write(b"x")
+            directory.finish(number, manifest(shard(1, files=[FileRecord("m", "1", path, 1, 1, "")])))
+    return directory
+
+
+def keep_one(directory: BackupDirectory) -> tuple[list[int], list[int]]:
+    with directory.files.locked():
+        return directory.remove_outdated(1)
+
+
+def test_retention_keeps_a_backup_while_it_is_read(place: Callable[[], BackupFiles]) -> None:
+    directory = fill(place(), 3)
+    with BackupDirectory(place()).protect([0]) as problem:
+        assert problem == ""
+        with BackupDirectory(place()).protect([0]):
+            assert keep_one(directory) == ([1], [0])
+        assert keep_one(directory) == ([], [0])
+        assert "db.rp.00001.00/m/1" in directory.files.sizes()
+    assert keep_one(directory) == ([0], [])
+    assert sorted(directory.files.names()) == ["db.rp.00001.02", "meta.02"]
+
+
+def test_a_reader_that_starts_just_before_the_rename_keeps_its_files(place: Callable[[], BackupFiles]) -> None:
+    directory = fill(place(), 2)
+    with BackupDirectory(place()).protect([0]), directory.files.locked():
+        directory.files.rename("meta.00", "meta.00.pending")
+        directory.begin()
+        assert len(directory.files.sizes()) == 2
+    with directory.files.locked():
+        directory.begin()
+    assert list(directory.files.sizes()) == ["db.rp.00001.01/m/1"]
+
+
+def test_the_lease_of_another_host_protects_until_it_expires(
+    place: Callable[[], BackupFiles], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    directory = fill(place(), 2)
+    directory.files.write(leases.reader_lease("meta.00", "elsewhere"), b"")
+    assert keep_one(directory) == ([], [0])
+    monkeypatch.setattr(leases, "EXPIRY_S", -60.0)
+    assert keep_one(directory) == ([0], [])
+    assert sorted(directory.files.names()) == ["db.rp.00001.01", "meta.01"]
+
+
+READER = """
+import sys
+from pathlib import Path
+from dsdbd.backup.files.local import LocalFiles
+with LocalFiles(Path(sys.argv[1])).protect("meta.00"):
+    print("reading", flush=True)
+    sys.stdin.read()
+"""
+
+
+@pytest.mark.parametrize("has_lease", [True, False])
+def test_a_local_reader_protects_until_it_is_killed(tmp_path: Path, has_lease: bool) -> None:
+    """A reader without write access has no lease."""
+    directory = fill(open_destination(str(tmp_path)), 2)
+    words = [sys.executable, "-c", READER, str(tmp_path)]
+    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as reader:
+        assert reader.stdout is not None and reader.stdout.readline() == b"reading\n"
+        (lease,) = tmp_path.glob("reading.*")
+        os.utime(lease, (0, 0)) if has_lease else lease.unlink()
+        assert keep_one(directory) == ([], [0])
+        reader.kill()
+    assert keep_one(directory) == ([0], [])
+    assert not list(tmp_path.glob("reading.*"))
+
+
+def test_a_restore_protects_both_backups_around_a_moment(tmp_path: Path) -> None:
+    directory = fill(open_destination(str(tmp_path)), 3)
+    for number in (1, 2):
+        directory.finish(number, replace(directory.read(number), taken_ns=number * 10**10))
+    options = parse_restore(["-at", "1970-01-01T00:00:05Z", str(tmp_path)], {})
+    assert options is not None
+    with open_backup(directory, options, print):
+        assert keep_one(directory) == ([], [0, 1])
+
+
+def test_a_backup_that_was_removed_under_its_reader_is_reported(tmp_path: Path) -> None:
+    directory = fill(open_destination(str(tmp_path)), 1)
+    options = parse_restore([str(tmp_path)], {})
+    assert options is not None
+    with pytest.raises(NotFound, match="removed while it was being read"), open_backup(directory, options, print):
+        (tmp_path / "meta.00").unlink()
+        raise FileNotFoundError

@@ -1,0 +1,55 @@
+"""Leases: empty files through which a program tells other hosts that it is using the destination.
+
+The holder rewrites its lease every minute. A lease that was not renewed for ten minutes, by the clock of the storage,
+belongs to a program that has crashed.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import secrets
+import threading
+from typing import TYPE_CHECKING
+
+from dsdb_cli.errors import ShellError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+EXPIRY_S = 600.0
+_RENEW_S = 60.0
+_READER = "reading."
+
+
+def reader_lease(name: str, host: str = "") -> str:
+    """Return a new name for a lease that protects the file ``name``."""
+    return f"{_READER}{name}-{host}-{secrets.token_hex(8)}"
+
+
+def parse_reader_lease(lease: str) -> tuple[str, str] | None:
+    """Return the arguments that ``reader_lease`` was given, or None for the name of any other file."""
+    parts = lease.removeprefix(_READER).split("-")
+    return (parts[0], parts[1]) if lease.startswith(_READER) and len(parts) == 3 else None
+
+
+@contextlib.contextmanager
+def held(write: Callable[[], object], remove: Callable[[], object]) -> Iterator[None]:
+    """Write a lease, renew it during the block, and remove it afterwards. Only the first write can raise an error."""
+    stop = threading.Event()
+
+    def renew() -> None:
+        while not stop.wait(_RENEW_S):
+            with contextlib.suppress(OSError, ShellError):
+                write()
+
+    write()
+    renewal = threading.Thread(target=renew, name="dsdb-backup-lease", daemon=True)
+    renewal.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        renewal.join()
+        # The lease expires anyway, and an error here would replace the error that ended the block.
+        with contextlib.suppress(OSError, ShellError):
+            remove()
