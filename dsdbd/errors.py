@@ -150,6 +150,13 @@ class ForeignCluster(MembershipRefused):
     code = "foreign_cluster"
 
 
+INVITATION_ADVICE = (
+    'Run "dsdb node invite" on a member that has the current secret, and restart the node that has the wrong secret '
+    "with the flags that the command prints. Copy the member's cluster.secret instead if that node sets [meta] "
+    "cluster-secret-file"
+)
+
+
 class SecretRefused(MembershipRefused):
     """A node-to-node request is not signed with the cluster secret."""
 

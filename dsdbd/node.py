@@ -30,8 +30,8 @@ from dsdbd.cluster.membership.renaming.member import Renaming
 from dsdbd.cluster.membership.voters import Voters
 from dsdbd.cluster.own_vote import OwnVote
 from dsdbd.cluster.rpc.secret import odd_secret
-from dsdbd.cluster.secrets.change import SecretChange
 from dsdbd.cluster.secrets.invitations import Invitations
+from dsdbd.cluster.secrets.keyring import Keyring
 from dsdbd.coordinator.cluster_status import ClusterStatus
 from dsdbd.coordinator.figures.activity import Activity
 from dsdbd.coordinator.figures.node_figures import NodeFigures
@@ -118,6 +118,7 @@ def make_services(node: LocalNode, marks: DiskMarks, forward: Forward | None = N
     deleter = Deleter(node, storage, versions, detector, handoff, repair, reader, field_types)
     cluster_files = ClusterFiles(node, detector)
     voters = Voters(node)
+    keyring = Keyring(node)
     health = HealthChecks(node, storage, detector, cluster_files)
     queries = RunningQueries()
     activity = Activity(node, writer, queries)
@@ -134,9 +135,9 @@ def make_services(node: LocalNode, marks: DiskMarks, forward: Forward | None = N
         cluster_files=cluster_files,
         own_vote=OwnVote(node, marks),
         voters=voters,
-        membership=Admission(node, detector, voters),
+        membership=Admission(node, detector, voters, keyring),
         invitations=Invitations(node),
-        secret_change=SecretChange(node),
+        keyring=keyring,
         writer=writer,
         deleter=deleter,
         reader=reader,

@@ -24,7 +24,20 @@ def _invite(post: Post) -> int:
 
 
 def _renew_secret(post: Post) -> int:
-    print(f"{post('/cluster/renew-secret')['nodes']} nodes have a new cluster secret")
+    found = shown_document(post("/cluster/renew-secret"))
+    print(f"{found['nodes']} nodes have a new cluster secret")
+    stale = found.get("stale_cluster_files", [])
+    if stale:
+        print(
+            "The cluster file is now stale: it contains the old secret, so a new node cannot join with it. Members are "
+            "not affected. Update the file on each node, and any copy that you distribute it from:",
+            file=sys.stderr,
+        )
+    for one in stale:
+        print(
+            f'  {one["node"]}: set secret in {one["path"]} to the output of "sudo cat {one["secret_file"]}"',
+            file=sys.stderr,
+        )
     return 0
 
 

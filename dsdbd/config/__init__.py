@@ -12,7 +12,7 @@ loses its effect moves to ``schema/removed.py``, so that old files still load.
 
 from dsdbd.config.advertised_host import AdvertisedHost, advertised_address, advertised_host
 from dsdbd.config.directories import directories_of
-from dsdbd.config.load import PACKAGED_BASE, Flags, cluster_file_digest, load_config
+from dsdbd.config.load import PACKAGED_BASE, Flags, cluster_file_digest, cluster_file_secret, load_config
 from dsdbd.config.readable_secrets import hiding_command, readable_secret_warnings
 from dsdbd.config.reload import Reload, take_over
 from dsdbd.config.render import changed_settings, render_config, shown_settings
@@ -30,6 +30,7 @@ __all__ = [
     "advertised_host",
     "changed_settings",
     "cluster_file_digest",
+    "cluster_file_secret",
     "directories_of",
     "hiding_command",
     "join_address",

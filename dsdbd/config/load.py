@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from dsdbd.config import rules
 from dsdbd.config.cluster_file.own_machine import own_part
-from dsdbd.config.cluster_file.reader import read_machines
+from dsdbd.config.cluster_file.reader import MachinesFile, read_machines
 from dsdbd.config.line_numbers import KeyPath
 from dsdbd.config.schema import setting as settings
 from dsdbd.config.schema.sections import Config, ConfigWarning
@@ -95,10 +95,19 @@ def load_config(
 
 def cluster_file_digest(path: Path) -> str:
     """``ClusterFile.digest`` of the file as it is now. Raises ConfigError."""
+    return _read_cluster_file(path).digest
+
+
+def cluster_file_secret(path: Path) -> str:
+    """Return ``ClusterFile.secret`` of the file as it is now. Raises ConfigError."""
+    return _read_cluster_file(path).secret
+
+
+def _read_cluster_file(path: Path) -> MachinesFile:
     machines = read_machines(_read_text(path, _NO_CLUSTER_FILE), str(path))
     if machines.source.problems:
         raise ConfigError("\n".join(problem.text for problem in machines.source.problems))
-    return machines.digest
+    return machines
 
 
 def _read_text(path: Path, advice: str = "") -> str:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from dsdbd.cluster.health import FAIL, WARN, Check
+from dsdbd.cluster.secrets.health import rejected_secret
 from dsdbd.config import readable_secret_warnings
 from dsdbd.meta.refusals import shard_list
 from dsdbd.meta.state import authentication, backups, lookups
@@ -172,6 +173,8 @@ class HealthChecks:
         node = self._node
         if not node.is_member:
             return node.progress.waiting
+        if reason := rejected_secret(node):
+            return reason
         if self._storage.waiting:
             return self._storage.waiting
         if not node.metadata.state.index:

@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from dsdbd.cluster.membership.failure_detector import FailureDetector
     from dsdbd.cluster.membership.voters import Voters
     from dsdbd.cluster.own_vote import OwnVote
-    from dsdbd.cluster.secrets.change import SecretChange
     from dsdbd.cluster.secrets.invitations import Invitations
+    from dsdbd.cluster.secrets.keyring import Keyring
     from dsdbd.coordinator.cluster_status import ClusterStatus
     from dsdbd.coordinator.figures.activity import Activity
     from dsdbd.coordinator.figures.node_figures import NodeFigures
@@ -49,7 +49,7 @@ class Services(msgspec.Struct, frozen=True):
     cluster_files: ClusterFiles
     membership: Admission
     invitations: Invitations
-    secret_change: SecretChange
+    keyring: Keyring
     writer: PointsWriter
     deleter: Deleter
     reader: SelectExecutor

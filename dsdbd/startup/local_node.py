@@ -15,11 +15,12 @@ from dsdbd.cluster.membership.advertised_addresses import advertise, misleading_
 from dsdbd.cluster.membership.renaming.start import read_alone, take_address
 from dsdbd.cluster.rpc.client import PeerClient
 from dsdbd.cluster.rpc.secret import is_on_loopback, link_security, odd_secret, resolve_secret
-from dsdbd.cluster.secrets.invitations import accept_invitation
+from dsdbd.cluster.secrets.health import register_checks
 from dsdbd.config import directories_of, readable_secret_warnings
 from dsdbd.errors import ConfigError, IdentityError
 from dsdbd.meta.identity import Phase, load_identity
 from dsdbd.meta.metadata import Metadata
+from dsdbd.startup.invitation import accept_invitation
 from dsdbd.startup.lone_cluster import meet_cluster_file
 from dsdbd.system import directories
 from dsdbd.system.clock import SystemClock
@@ -43,9 +44,8 @@ async def make_local_node(config: Config) -> LocalNode:
         raise ConfigError(f"cannot create [meta] dir {meta_dir}: {error.strerror}") from error
     addresses, notes = advertise(config, socket.gethostname())
     identity, file = load_identity(meta_dir), config.cluster_file
-    identity, other = (identity, "") if file is None else meet_cluster_file(identity, file, config)
-    odd = odd_secret(config.meta.cluster_secret_file, meta_dir)
-    warnings = (*misleading_names(config), *filter(None, (other, odd)))
+    identity = identity if file is None else meet_cluster_file(identity, file, config)
+    warnings = (*misleading_names(config), *filter(None, [odd_secret(config.meta.cluster_secret_file, meta_dir)]))
     for warning in (*notes, *warnings, *readable_secret_warnings(config)):
         log.warning(warning)
     if identity is None:
@@ -57,7 +57,7 @@ async def make_local_node(config: Config) -> LocalNode:
             "server not set to join existing cluster must run also as a meta node: set [meta] enabled = true, or name "
             "members with -join"
         )
-    await accept_invitation(config)
+    identity = await accept_invitation(config, identity)
     secret = resolve_secret(
         configured=config.meta.cluster_secret_file,
         meta_dir=meta_dir,
@@ -92,6 +92,7 @@ async def make_local_node(config: Config) -> LocalNode:
         warnings=warnings,
     )
     holder.append(node)
+    register_checks(node)
     return node
 
 

@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING
 import structlog
 
 from dsdbd.cluster.membership.renaming.start import read_alone
-from dsdbd.cluster.rpc.secret import has_secret_of, take_secret
+from dsdbd.cluster.secrets.cluster_file import adopt_secret, is_new_to_node
 from dsdbd.config import directories_of
 from dsdbd.errors import IdentityError
+from dsdbd.meta.identity import Phase
 from dsdbd.meta.raft.log.offline import locked
 from dsdbd.meta.state import INTERNAL_DATABASE
 from dsdbd.meta.stored_metadata import read_metadata
@@ -29,18 +30,26 @@ if TYPE_CHECKING:
 log = structlog.get_logger("formation")
 
 
-def meet_cluster_file(identity: Identity | None, file: ClusterFile, config: Config) -> tuple[Identity | None, str]:
-    """The identity with which this node goes on, and a warning about the secret of the file, or an empty text.
+def meet_cluster_file(identity: Identity | None, file: ClusterFile, config: Config) -> Identity | None:
+    """Adopt the secret of the cluster file if this node needs it, and return the identity to continue with.
 
-    A cluster that was founded with the file has its secret: that one may be waiting for others, and is left alone.
+    A cluster that was bootstrapped with the file is left unchanged, because it may be waiting for other nodes.
     Raises IdentityError, SecretError, StorageCorrupt.
     """
     meta_dir = config.meta.dir
-    was_alone = identity is not None and not has_secret_of(file, meta_dir) and read_alone(identity, meta_dir)
-    if was_alone and config.join and stores_nothing(read_metadata(meta_dir).state):
-        _lay_aside(config)
+    was_alone = identity is not None and is_new_to_node(file, meta_dir) and read_alone(identity, meta_dir)
+    if was_alone and config.join and give_up_if_empty(config):
         identity = None
-    return identity, take_secret(file, meta_dir, is_new=identity is None or was_alone)
+    adopt_secret(file, meta_dir, is_new_node=identity is None or identity.phase is Phase.JOINING or was_alone)
+    return identity
+
+
+def give_up_if_empty(config: Config) -> bool:
+    """Set the directories of a single-node cluster aside if it has no user data, and return whether it had none."""
+    is_empty = stores_nothing(read_metadata(config.meta.dir).state)
+    if is_empty:
+        _lay_aside(config)
+    return is_empty
 
 
 def stores_nothing(state: MetaState) -> bool:

@@ -60,6 +60,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.membership.failure_detector import FailureDetector
     from dsdbd.cluster.membership.voters import Voters
+    from dsdbd.cluster.secrets.keyring import Keyring
     from dsdbd.meta.raft import RaftNode
     from dsdbd.meta.state import MetaState, Node
 
@@ -142,10 +143,11 @@ def removed_reason(state: MetaState, uuid: str) -> str:
 class Admission:
     """Answers the membership requests of other nodes."""
 
-    def __init__(self, node: LocalNode, detector: FailureDetector, voters: Voters) -> None:
+    def __init__(self, node: LocalNode, detector: FailureDetector, voters: Voters, keyring: Keyring) -> None:
         self._node = node
         self._detector = detector
         self._voters = voters
+        self._keyring = keyring
         self._joining: set[str] = set()
         self._between_votes = _NOBODY
 
@@ -229,7 +231,8 @@ class Admission:
         # A node that joins at the address of a removed one votes before it is registered; the sweep must not end that.
         self._joining.add(request.tcp_addr)
         try:
-            answer = await self._admit(raft, request)
+            async with self._keyring.admitting(request.tcp_addr, request.uuid):
+                answer = await self._admit(raft, request)
         finally:
             self._joining.discard(request.tcp_addr)
         if self._between_votes[0] == request.tcp_addr:

@@ -133,6 +133,7 @@ class Bootstrap:
         addresses = tuple(dict.fromkeys((*identity.voters, *self._me.join)))
         while True:
             foreign: list[str] = []
+            rejections: list[SecretRefused] = []
             for address in addresses:
                 try:
                     raw = await self._peers.call(
@@ -145,7 +146,10 @@ class Bootstrap:
                     self._progress.say(f"waiting to be admitted: {error.message}")
                     continue
                 except DSDBError as error:
-                    self._fail_if_final(error, address)
+                    if isinstance(error, SecretRefused):
+                        rejections.append(error)  # that member may be the one with the wrong secret
+                    else:
+                        self._fail_if_final(error, address)
                     self._progress.say(f"waiting to be admitted: {error.message}")
                     continue
                 answer = decode_json(raw, JoinAnswer)
@@ -161,6 +165,8 @@ class Bootstrap:
                     "joined", cluster_id=final.cluster_id, meta_id=final.meta_id, data_id=final.data_id, via=address
                 )
                 return final
+            if rejections and len(rejections) == len(addresses):
+                raise self._secret_error(rejections[0])
             if len(foreign) == len(addresses):
                 raise IdentityError(
                     f"this node began to join cluster {identity.cluster_id}, but every address it knows belongs to "

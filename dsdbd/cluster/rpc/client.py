@@ -19,6 +19,7 @@ from dsdbd.cluster.rpc import signing, tcp_info
 from dsdbd.cluster.rpc.answer_reader import BrokenAnswer, TooLongAnswer
 from dsdbd.cluster.rpc.channel import Channel, Lane, PeerUnreachable, lane_of
 from dsdbd.cluster.rpc.connection import NoConnection, connect
+from dsdbd.cluster.rpc.refused_peers import SecretVerdicts
 from dsdbd.decoding import decode_json
 from dsdbd.errors import DSDBError, Unavailable
 
@@ -110,6 +111,7 @@ class PeerClient:
         self._away_since_s: dict[str, float] = {}
         self._down: dict[str, str] = {}
         self._moved: dict[str, tuple[str, float]] = {}
+        self.secret_verdicts = SecretVerdicts(time.monotonic)
         self.answered_s: dict[str, float] = {}
         """When each peer last answered anything, by the monotonic clock."""
 
@@ -229,20 +231,33 @@ class PeerClient:
             await self._require_return(address, probe=last_resort)
         own_cluster, uuid = self._sender()
         cluster = own_cluster if cluster_id is None else cluster_id
+        secrets = self.security.secrets
         headers = self._signed(method, path_qs, cluster, uuid, body, digest)
         lines = [f"{method} {path_qs} HTTP/1.1", f"Host: {address}", *(f"{name}: {headers[name]}" for name in headers)]
         head = "\r\n".join([*lines, f"Content-Length: {len(body)}", "", ""]).encode("ascii")
         line = self._line(address, lane)
         async with line.request(timeout_s, last_resort=last_resort), self._explained(address, OSError, BrokenAnswer):
             may_repeat = method == "GET" or lane is Lane.READ
-            answer = await line.send([head, body] if body else [head], timeout_s, may_repeat=may_repeat)
+            try:
+                answer = await line.send([head, body] if body else [head], timeout_s, may_repeat=may_repeat)
+            except errors.SecretRefused:
+                if not self.security.has_certificate_files:
+                    self._note_verdict(address, secrets, accepted=False)
+                raise
             self._away_since_s.pop(address, None)
             self.answered_s[address] = time.monotonic()
-            if answer.status >= 300:
-                raise error_from_body(answer.status, answer.body, address)
+            error = error_from_body(answer.status, answer.body, address) if answer.status >= 300 else None
+            self._note_verdict(address, secrets, accepted=not isinstance(error, errors.SecretRefused))
+            if error is not None:
+                raise error
             if answer.content_type == KEPT_ALIVE:
                 return _late_answer(answer.body, address)
             return answer.body
+
+    def _note_verdict(self, address: str, secrets: tuple[bytes, ...], *, accepted: bool) -> None:
+        """Record whether a peer accepted ``secrets``, unless a renewal has replaced them during the request."""
+        if secrets is self.security.secrets:
+            self.secret_verdicts.note(address, accepted=accepted)
 
     async def _require_return(self, address: str, *, probe: bool) -> None:
         """Raise PeerUnreachable for a peer that is down, unless a ``probe`` finds that it has just returned.

@@ -10,6 +10,37 @@ from collections.abc import Callable, Collection
 
 _OVER_S = 150.0
 """Two of the minutes after which a refusal is noted again, and some seconds."""
+_VERDICT_S = 10.0
+"""How long a response counts as evidence. Members are contacted every few seconds at least."""
+
+
+class SecretVerdicts:
+    """Which peers have recently accepted or rejected this node's secret. Use it on the event loop."""
+
+    def __init__(self, now_s: Callable[[], float]) -> None:
+        self._now_s = now_s
+        self._verdicts: dict[str, tuple[bool, float]] = {}
+
+    def note(self, peer: str, *, accepted: bool) -> None:
+        """Record the outcome of a request to a peer."""
+        if peer not in self._verdicts:
+            self._expire()
+        self._verdicts[peer] = accepted, self._now_s()
+
+    def rejecting(self, leader: str) -> list[str]:
+        """Return the peers that reject the secret if this node is the one in the wrong, otherwise an empty list.
+
+        ``leader`` is the address of the Raft leader, or empty. The leader's secret is the right one. Without a leader,
+        this node is right if it forms a majority, with the peers that accept it, of the nodes that have responded.
+        """
+        self._expire()
+        rejecting = sorted(peer for peer, (accepted, _) in self._verdicts.items() if not accepted)
+        is_wrong = leader in rejecting if leader else 2 * len(rejecting) > len(self._verdicts)
+        return rejecting if is_wrong else []
+
+    def _expire(self) -> None:
+        oldest_s = self._now_s() - _VERDICT_S
+        self._verdicts = {peer: verdict for peer, verdict in self._verdicts.items() if verdict[1] > oldest_s}
 
 
 class RefusedPeers:

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from pathlib import Path
 
-    from dsdbd.config import ClusterFile, Config
+    from dsdbd.config import Config
 
 FILE_NAME = "cluster.secret"
 _ACCEPTED_NAME = "cluster.secret.accepted"
@@ -75,39 +75,18 @@ def read_secret(path: Path) -> bytes:
         mode = path.stat().st_mode
     except OSError as error:
         raise SecretError(f"cannot read the cluster secret {path}: {error.strerror}. Copy it from a member.") from error
-    _check(secret, path, mode)
+    check_secret(secret, path, mode)
     return secret
 
 
-def _check(secret: bytes, path: Path, mode: int) -> None:
+def check_secret(secret: bytes, path: Path, mode: int) -> None:
+    """Raise SecretError if the secret is too short, or if ``mode`` lets every user read its file."""
     if mode & 0o007:
         raise SecretError(
             f"the cluster secret {path} can be read by every user of this machine; run: {hiding_command(path)}"
         )
     if len(secret) < _MIN_BYTES:
         raise SecretError(f"the cluster secret {path} has {len(secret)} bytes; it needs at least {_MIN_BYTES}")
-
-
-def has_secret_of(file: ClusterFile, meta_dir: Path) -> bool:
-    """Whether this node has the secret that a cluster file names; True for a file without one."""
-    own = meta_dir / FILE_NAME
-    return not file.secret or (own.exists() and own.read_bytes().strip() == file.secret.encode())
-
-
-def take_secret(file: ClusterFile, meta_dir: Path, *, is_new: bool) -> str:
-    """Store the secret that a cluster file has for new nodes; returns a warning if this member has another one.
-
-    It may have been changed in the cluster since, and the file not. Raises SecretError.
-    """
-    secret, own = file.secret.encode(), meta_dir / FILE_NAME
-    if secret:
-        _check(secret, file.path, file.path.stat().st_mode)
-    if has_secret_of(file, meta_dir):
-        return ""
-    if own.exists() and not is_new:
-        return f"the secret in {file.path} is not that of this member in {own}, which counts; correct the file"
-    store_secret(meta_dir, secret)
-    return ""
 
 
 def odd_secret(configured: Path | None, meta_dir: Path) -> str:

@@ -1,7 +1,7 @@
-"""Invitations: with one a new machine gets the cluster secret from a member, once, over an encrypted connection.
+"""Invitations: a node without a valid cluster secret receives it from a member, once, over an encrypted connection.
 
-An invitation has a random code, and the digest of the member's certificate, by which the new machine recognizes it
-before it sends the code. The member keeps open invitations in memory: a restart ends them, as its certificate does.
+An invitation contains a random code and the digest of the member's certificate, which the invited node verifies before
+it sends the code. The member keeps open invitations in memory, so a restart invalidates them.
 """
 
 from __future__ import annotations
@@ -15,17 +15,19 @@ import structlog
 
 from dsdbd import limits
 from dsdbd.cluster.rpc.client import PeerClient
-from dsdbd.cluster.rpc.secret import FILE_NAME, store_secret
+from dsdbd.cluster.rpc.message_codec import decode_answer, encode
 from dsdbd.errors import DSDBError, RequestError, SecretError, SecretRefused
 from dsdbd.system.tls.link_security import LinkSecurity, Mode
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.config import Config
 
 PATH = "/cluster/invitation"
 LIFETIME_S = 3600.0
 _CODE_BYTES = 16
+_GRANT_PREFIX = b"DSDB-GRANT/1\n"
 _TIMEOUT_S = 10.0
 log = structlog.get_logger("membership")
 
@@ -37,6 +39,18 @@ class Invitation(msgspec.Struct, frozen=True):
     invitation: str
     seconds: int
     """How long it is valid."""
+
+
+class Grant(msgspec.Struct, frozen=True):
+    """What an invited node receives. There are several secrets if a renewal is unfinished; the node uses the first."""
+
+    secrets: tuple[bytes, ...]
+    cluster_id: str = ""
+    """Empty if the member runs version 0.2.0, which sends only its secret."""
+
+    def encode(self) -> bytes:
+        """Return the body of the response to a node that requests this form."""
+        return _GRANT_PREFIX + encode(self)
 
 
 class Invitations:
@@ -64,8 +78,8 @@ class Invitations:
         log.info("invitation made", valid_s=int(LIFETIME_S))
         return Invitation(node.addresses.meta_http or node.addresses.tcp, f"{code}.{contexts.digest}", int(LIFETIME_S))
 
-    def redeem(self, code: str, *, is_encrypted: bool) -> bytes:
-        """The cluster secret for the holder of an invitation, which ends with this. Raises SecretRefused."""
+    def redeem(self, code: str, *, is_encrypted: bool) -> Grant:
+        """Return the cluster's secrets to the holder of an invitation, and invalidate it. Raises SecretRefused."""
         if not is_encrypted:
             raise SecretRefused("an invitation is taken over an encrypted connection only")
         end_s = self._open.pop(code, 0.0)
@@ -75,29 +89,23 @@ class Invitations:
                 "the node has restarted since. Make another one there: dsdb node invite"
             )
         log.info("invitation used")
-        return self._node.peers.security.secret
+        return Grant(self._node.peers.security.secrets, self._node.cluster_id)
 
 
-async def accept_invitation(config: Config) -> None:
-    """Get the cluster secret from the member that has invited this node; nothing where it has a secret already.
-
-    Raises SecretError.
-    """
-    if not config.invitation or (config.meta.dir / FILE_NAME).exists() or config.meta.cluster_secret_file is not None:
-        return
-    code, _, digest = config.invitation.strip().partition(".")
+async def request_grant(invitation: str, addresses: Sequence[str]) -> Grant:
+    """Redeem an invitation at the member that issued it, which is one of ``addresses``. Raises SecretError."""
+    code, _, digest = invitation.strip().partition(".")
     peers = PeerClient(LinkSecurity(mode=Mode.ALWAYS, only_digest=digest), lambda: ("", ""), write_connections=1)
     reasons = []
     try:
-        for address in config.join:
+        for address in addresses:
             try:
-                secret = await peers.call(address, "POST", PATH, code.encode(), timeout_s=_TIMEOUT_S, cluster_id="")
+                body = await peers.call(address, "POST", PATH + "?grant=1", code.encode(), timeout_s=_TIMEOUT_S)
+                if not body.startswith(_GRANT_PREFIX):
+                    return Grant((body.strip(),))
+                return decode_answer(body.removeprefix(_GRANT_PREFIX), Grant, address)
             except DSDBError as error:
                 reasons.append(f"{address}: {error.message}")
-            else:
-                store_secret(config.meta.dir, secret.strip())
-                log.info("cluster secret received", source=address)
-                return
     finally:
         await peers.close()
     reason = "; ".join(reasons) or "-join names no member"

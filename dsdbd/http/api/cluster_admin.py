@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import msgspec
 from aiohttp import web
 
+from dsdbd.cluster.secrets.renewal import renew_secret
 from dsdbd.decoding import decode_json
 from dsdbd.errors import Forbidden, RequestError
 from dsdbd.http.auth.node_signature import is_from_this_machine
@@ -66,7 +67,7 @@ class ClusterAdmin:
     async def _renew_secret(self, request: web.Request) -> web.StreamResponse:
         await self._require_owner(request)
         log_operation(request, "node renew-secret")
-        return json_response({"nodes": await self._services.secret_change.change()})
+        return json_response(msgspec.to_builtins(await renew_secret(self._services.node, self._services.keyring)))
 
     async def _require_owner(self, request: web.Request) -> None:
         """Raise unless an administrator sends the request, or a program of this machine where there are no users.

@@ -9,7 +9,7 @@ from dsdbd import limits
 from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.cluster.rpc import signing
 from dsdbd.cluster.rpc.secret import own_secret_file
-from dsdbd.errors import Overloaded, SecretRefused
+from dsdbd.errors import INVITATION_ADVICE, Overloaded, SecretRefused
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import FROM_NODE
 
@@ -139,8 +139,7 @@ class NodeSignatures:
                 f"{here} has no cluster secret and takes requests of nodes from this machine only, not through a proxy"
             )
         return SecretRefused(
-            f"{here} refuses the request: it is not signed with this cluster's secret. Copy cluster.secret from the "
-            "metadata directory of a member (or the file its [meta] cluster-secret-file names) to the calling node.",
+            f"{here} refuses the request: it is not signed with this cluster's secret. {INVITATION_ADVICE}.",
             self._secret_file if is_local else "",
         )
 

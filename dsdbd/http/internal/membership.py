@@ -105,13 +105,12 @@ class MembershipHandlers:
         code = await read_body(request, _MAX_CODE_BYTES)
         transport = request.transport
         is_encrypted = transport is not None and transport.get_extra_info("sslcontext") is not None
-        found = self._services.invitations.redeem(code.decode("ascii", "replace"), is_encrypted=is_encrypted)
-        return web.Response(body=found)
+        grant = self._services.invitations.redeem(code.decode("ascii", "replace"), is_encrypted=is_encrypted)
+        return web.Response(body=grant.encode() if "grant" in request.query else grant.secrets[0])
 
     async def take_secret(self, _: web.Request, body: bytes) -> web.StreamResponse:
-        """Take part in a change of the cluster secret."""
-        await self._services.secret_change.receive(body)
-        return web.Response(status=204)
+        """Run a step of a secret renewal."""
+        return web.Response(body=await self._services.keyring.receive(body))
 
     async def peers(self, _: web.Request) -> web.StreamResponse:
         """``GET /peers``: the addresses of the meta nodes."""

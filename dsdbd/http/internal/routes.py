@@ -11,7 +11,7 @@ from aiohttp import web
 from dsdbd.cluster.membership.admission import removed_reason
 from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.rpc import signing
-from dsdbd.cluster.secrets import change, invitations
+from dsdbd.cluster.secrets import invitations, keyring
 from dsdbd.errors import ForeignCluster, NodeRemoved
 from dsdbd.http.internal.backup import BackupHandlers
 from dsdbd.http.internal.membership import MembershipHandlers
@@ -71,7 +71,7 @@ class NodeApi:
             web.post("/join", signed(membership.join)),
             web.post("/leave", signed(membership.leave)),
             web.post(invitations.PATH, membership.redeem),
-            web.post(change.PATH, signed(membership.take_secret)),
+            web.post(keyring.PATH, signed(membership.take_secret)),
             web.post("/execute", signed(metadata.execute)),
             web.post("/cluster/barrier", signed(metadata.barrier)),
             web.post("/internal/shards/{shard_id:[0-9]+}", self._write_shard),

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import uvloop
 
-from dsdbd.errors import SecretRefused
+from dsdbd.errors import INVITATION_ADVICE, SecretRefused
 from dsdbd.system.tls.node_certificates import digest_of
 
 if TYPE_CHECKING:
@@ -146,11 +146,7 @@ def _foreign(address: str, error: ssl.SSLCertVerificationError, contexts: NodeCo
             f"{found}: its [cluster] encryption-certificate must name the host {address.rpartition(':')[0]} and be "
             "signed by the authority that this node's encryption-authority has"
         )
-    return (
-        f"{found}: it has another cluster secret than this node, or another program answers there. Copy "
-        "cluster.secret from the metadata directory of a member (or the file its [meta] cluster-secret-file names) to "
-        "the node that joins"
-    )
+    return f"{found}: it has another cluster secret than this node, or is not a DSDB node. {INVITATION_ADVICE}"
 
 
 def _numeric(host: str, port: int) -> list[Any]:

@@ -63,6 +63,11 @@ class LinkSecurity:
         """Whether this node encrypts the connections that it opens to nodes that know encryption."""
         return self._wanted and bool(self.secrets or self._files or self._only_digest)
 
+    @property
+    def has_certificate_files(self) -> bool:
+        """Whether the certificates are the administrator's, so that a TLS failure is unrelated to the secret."""
+        return self._files is not None
+
     def follow(self, feature_level: int) -> None:
         """Take the feature level of the metadata: where every node knows encryption, none is called without it."""
         if feature_level >= 2:

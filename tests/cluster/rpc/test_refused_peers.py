@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from dsdbd.cluster.rpc.refused_peers import RefusedPeers
+from dsdbd.cluster.rpc.refused_peers import RefusedPeers, SecretVerdicts
 
 
 def test_a_refusal_is_over_when_the_peer_is_connected_or_nobody_says_it_again() -> None:
@@ -19,3 +19,18 @@ def test_a_refusal_is_over_when_the_peer_is_connected_or_nobody_says_it_again() 
     assert refusals.current(()) == {"b:1": "another secret"}
     now_s = 300.0
     assert refusals.current(()) == {}
+
+
+def test_only_the_side_without_the_leader_or_a_majority_has_the_wrong_secret() -> None:
+    now_s = 0.0
+    verdicts = SecretVerdicts(lambda: now_s)
+    assert verdicts.rejecting("") == []
+    verdicts.note("a:1", accepted=False)
+    assert verdicts.rejecting("") == ["a:1"] and verdicts.rejecting("self:1") == []
+    verdicts.note("b:1", accepted=True)
+    assert verdicts.rejecting("") == verdicts.rejecting("b:1") == []
+    assert verdicts.rejecting("a:1") == ["a:1"]
+    verdicts.note("b:1", accepted=False)
+    assert verdicts.rejecting("") == ["a:1", "b:1"] and verdicts.rejecting("self:1") == []
+    now_s = 60.0
+    assert verdicts.rejecting("") == []

@@ -1,19 +1,31 @@
-"""A new machine gets the cluster secret by an invitation, and the secret is changed while the cluster serves."""
+"""Invitations transfer the cluster secret, and a renewal replaces it while the cluster serves requests."""
 
 from __future__ import annotations
 
+import shutil
+import signal
+from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
+import msgspec
 import pytest
 
 from dsdb_cli.commands.node import run_node
+from dsdbd.cluster.rpc.message_codec import encode
 from dsdbd.cluster.rpc.secret import store_secrets
+from dsdbd.cluster.rpc.signing import signed_headers
+from dsdbd.cluster.secrets.keyring import PATH, Step, StepRequest, StepResponse
+from dsdbd.meta.identity import load_identity
 from tests.live.daemons import request, wait_until
+from tests.live.released import released_environ
 
 if TYPE_CHECKING:
-    from tests.live.daemons import Cluster, Daemon
+    from pathlib import Path
+
+    from tests.live.daemons import Answer, Cluster, Daemon
 
 pytestmark = pytest.mark.slow
+OLD, NEW = b"the first secret of the cluster", b"the second secret of the cluster"
 
 
 def beyond_loopback(cluster: Cluster, *arguments: str, **options: object) -> Daemon:
@@ -50,7 +62,7 @@ def test_invited_nodes_join_and_get_new_secrets(cluster: Cluster, capsys: pytest
     (late.root / "meta" / "cluster.secret").chmod(0o600)
     late.start(wait=False)
     assert late.wait_exit() == 15
-    assert "proves itself with a foreign certificate" in late.log
+    assert "proves itself with a foreign certificate" in late.log and "dsdb node invite" in late.log
 
     first.query("CREATE DATABASE d WITH REPLICATION 2")
     before = secret_of(first)
@@ -113,3 +125,223 @@ def test_failed_renewals_do_not_split_the_cluster(cluster: Cluster, old: bytes) 
     renewed = {secret_of(node).strip().encode() for node in nodes}
     assert len(renewed) == 1 and renewed.isdisjoint([old, newest, *unused])
     assert not any((node.root / "meta" / "cluster.secret.accepted").exists() for node in nodes)
+
+
+def add_with_secret(cluster: Cluster, secret: bytes = OLD, **environ: str) -> Daemon:
+    """Add a node that joins the first node with a copy of the secret."""
+    node = beyond_loopback(cluster, join=[first.meta_address for first in cluster.daemons[:1]])
+    node.environ = {**node.environ, **environ}
+    (node.root / "meta").mkdir(parents=True)
+    store_secrets(node.root / "meta", [secret])
+    return node
+
+
+def form(cluster: Cluster, count: int) -> list[Daemon]:
+    nodes = [add_with_secret(cluster).start() for _ in range(count)]
+    cluster.wait_servers(count)
+    nodes[0].query(f"CREATE DATABASE d WITH REPLICATION {count}")
+    return nodes
+
+
+def renew(node: Daemon) -> Answer:
+    return request("POST", node.url("/cluster/renew-secret"), b"{}", timeout_s=60)
+
+
+def invitation(member: Daemon) -> tuple[str, ...]:
+    found = request("POST", member.url("/cluster/invite"), b"{}").json
+    return "-invitation", found["invitation"]
+
+
+def wait_all_write(nodes: list[Daemon]) -> None:
+    wait_until(
+        lambda: all(node.write("m v=1 1", db="d", consistency="all").status == 204 for node in nodes),
+        "every node reaches the other nodes",
+    )
+
+
+def accepted_by(node: Daemon) -> set[bytes]:
+    """Return the stored secrets of a node; none of them may contain a line break."""
+    files = [
+        path for name in ("cluster.secret", "cluster.secret.accepted") if (path := node.root / "meta" / name).exists()
+    ]
+    lines = [line for path in files for line in path.read_bytes().splitlines()]
+    return {bytes.fromhex(line[4:].decode()) if line.startswith(b"hex:") else line for line in lines}
+
+
+def send_step(node: Daemon, step: StepRequest) -> Answer:
+    """Send one step as a coordinator does, so that a test can interrupt or delay a renewal at an exact point."""
+    identity, body = load_identity(node.root / "meta"), encode(step)
+    assert identity is not None
+    secret = secret_of(node).strip().encode()
+    headers = signed_headers(secret, method="POST", path_qs=PATH, cluster_id=identity.cluster_id, sender="", body=body)
+    return request("POST", node.url(PATH), body, headers=headers)
+
+
+def process_of(node: Daemon) -> str:
+    return msgspec.msgpack.decode(send_step(node, StepRequest(Step.SURVEY)).body, type=StepResponse).process
+
+
+def test_concurrent_renewals_agree_on_one_secret(cluster: Cluster) -> None:
+    nodes = form(cluster, 3)
+    used = {secret_of(nodes[0])}
+    with ThreadPoolExecutor(4) as pool:
+        for _ in range(8):
+            answers = list(pool.map(renew, [*nodes, nodes[0]]))
+            assert {answer.status for answer in answers} in ({200}, {200, 409}), [one.body for one in answers]
+            (secret,) = {secret_of(node) for node in nodes}
+            assert secret not in used and all(len(accepted_by(node)) == 1 for node in nodes)
+            used.add(secret)
+    wait_all_write(nodes)
+    for node in nodes:
+        node.stop()
+    for path in cluster.root.rglob("*"):
+        if path.is_file() and path.name != "cluster.secret":
+            content = path.read_bytes()
+            assert not any(secret.strip().encode() in content for secret in used), path
+
+
+def test_delayed_steps_of_an_earlier_renewal_are_rejected(cluster: Cluster) -> None:
+    nodes = first, second = form(cluster, 2)
+    process = process_of(second)
+    assert send_step(second, StepRequest(Step.BEGIN, 1, process)).status == 200
+    assert renew(first).status == 200
+    for step in (Step.BEGIN, Step.USE, Step.SET):
+        assert "superseded" in send_step(second, StepRequest(step, 1, process, (OLD,))).json["error"]
+    send_step(second, StepRequest(Step.COPY, secrets=(OLD,)))
+    second.kill()
+    second.start()
+    assert "has restarted" in send_step(second, StepRequest(Step.SET, 1, process, (OLD,))).json["error"]
+    assert accepted_by(second) == accepted_by(first) != {OLD}
+    wait_all_write(nodes)
+
+
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "paused"])
+def test_an_interrupted_leader_does_not_block_later_renewals(cluster: Cluster, number: int) -> None:
+    nodes = form(cluster, 3)
+    leader = cluster.leader()
+    other = next(node for node in nodes if node is not leader)
+    with ThreadPoolExecutor(2) as pool:
+        interrupted = pool.submit(renew, leader)
+        wait_until(lambda: secret_of(other).strip().encode() != OLD, "a node uses the new secret", pause_s=0.0)
+        leader.process.send_signal(number)
+        wait_until(lambda: any(node.is_leader() for node in nodes if node is not leader), "another leader")
+        if number == signal.SIGKILL:
+            leader.kill()
+            assert renew(other).status == 503
+            leader.start()
+        else:
+            competing = pool.submit(renew, other)
+            leader.process.send_signal(signal.SIGCONT)
+            competing.result()
+        interrupted.exception()
+    assert all(secret_of(one).strip().encode() in accepted_by(node) for one in nodes for node in nodes)
+    wait_all_write(nodes)
+    wait_until(lambda: renew(other).status == 200, "a later renewal succeeds")
+    assert len(set().union(*map(accepted_by, nodes))) == 1
+
+
+def test_a_node_that_joins_during_a_renewal_is_not_left_behind(cluster: Cluster) -> None:
+    first, second = form(cluster, 2)
+    processes = {node.address: process_of(node) for node in (first, second)}
+
+    def step(node: Daemon, kind: Step, *secrets: bytes) -> Answer:
+        return send_step(node, StepRequest(kind, 1, processes[node.address], secrets))
+
+    leader = cluster.leader()
+    follower = second if leader is first else first
+    for node in (first, second):
+        assert step(node, Step.BEGIN).status == step(node, Step.SET, OLD, NEW).status == 200
+    assert step(follower, Step.SET, NEW, OLD).status == 200
+    third = add_with_secret(cluster)
+    third.join = [leader.meta_address]
+    third.start()
+    assert accepted_by(third) == {OLD, NEW}
+    assert f"{third.address} is joining" in step(leader, Step.SET, NEW, OLD).json["error"]
+    cluster.wait_servers(3)
+    assert renew(third).json["nodes"] == 3
+    assert len(set().union(*map(accepted_by, cluster.daemons))) == 1
+
+
+def test_renewal_waits_for_the_end_of_a_rolling_upgrade(cluster: Cluster, tmp_path: Path) -> None:
+    (new,) = form(cluster, 1)
+    old = add_with_secret(cluster, **released_environ(tmp_path / "released", "0.2.0")).start()
+    cluster.wait_servers(2)
+    assert "runs an earlier version" in renew(new).json["error"]
+    assert "only after all nodes are upgraded" in renew(old).json["error"]
+    assert accepted_by(new) == accepted_by(old) == {OLD}
+    old.stop()
+    old.environ = {"DSDB_META_HTTP_BIND_ADDRESS": f":{old.meta_port}"}
+    old.start()
+    wait_until(lambda: renew(old).status == 200, "the renewal succeeds after the upgrade")
+
+
+def test_an_invitation_replaces_the_rejected_secret_of_a_member(cluster: Cluster) -> None:
+    nodes = first, second, third = form(cluster, 3)
+    wait_all_write(nodes)
+    third.stop()
+    shutil.copytree(third.root / "meta", third.root / "meta-copy")
+    third.start()
+    wait_until(lambda: renew(first).status == 200, "the secret is renewed")
+    third.stop()
+    shutil.rmtree(third.root / "meta")
+    (third.root / "meta-copy").rename(third.root / "meta")
+    identity = load_identity(third.root / "meta")
+
+    def is_rejected() -> bool:
+        try:
+            answers = [third.get("/ready", **query) for query in ({}, {"for": "query"})]
+        except OSError:
+            return False
+        return all(answer.status == 503 and b"dsdb node invite" in answer.body for answer in answers)
+
+    third.start(wait=False)
+    wait_until(is_rejected, "the node reports that its secret is rejected")
+    assert {"name": "secret", "status": "fail"}.items() <= third.get("/health").json["checks"][0].items()
+    wait_until(lambda: first.get("/ready").status == second.get("/ready").status == 200, "the majority is ready")
+    third.stop()
+
+    stranger = beyond_loopback(cluster).start()
+    third.join, third.arguments = [stranger.meta_address], invitation(stranger)
+    assert third.start(wait=False).wait_exit() == 12 and accepted_by(third) == {OLD}
+
+    third.join, third.arguments = [first.meta_address], invitation(first)
+    for _ in range(2):  # the used invitation remains in the service's options
+        third.start()
+        wait_all_write(nodes)
+        third.stop()
+    assert secret_of(third) == secret_of(first) and load_identity(third.root / "meta").uuid == identity.uuid
+
+    # A node that was started alone by mistake has a secret of its own, too.
+    third.start()
+    stranger.stop()
+    stranger.join, stranger.arguments = [first.meta_address], invitation(first)
+    stranger.start()
+    cluster.wait_servers(4)
+
+
+def test_a_renewal_reports_the_stale_cluster_file(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
+    file = cluster.root / "cluster.toml"
+
+    def write_file(secret: str) -> None:
+        file.write_text(f'secret = "{secret}"\n[machines."127.0.0.1"]\n')
+        file.chmod(0o600)
+
+    write_file(OLD.decode())
+    first = beyond_loopback(cluster, "-cluster", str(file)).start()
+    assert run_node(["renew-secret", "-host", first.address], {}) == 0
+    assert (
+        f'set secret in {file} to the output of "sudo cat {first.root}/meta/cluster.secret"' in capsys.readouterr().err
+    )
+    renewed = secret_of(first)
+    first.stop()
+    first.start()
+    assert secret_of(first) == renewed, "a restart must not bring back the secret of the file"
+    assert b"the file is stale" in first.get("/health").body
+
+    late = add_with_secret(cluster).start(wait=False)
+    assert late.wait_exit() == 15
+    late.arguments = invitation(first)
+    late.start()
+    cluster.wait_servers(2)
+    write_file(renewed.strip())
+    assert b"the file is stale" not in first.get("/health").body

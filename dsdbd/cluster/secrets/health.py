@@ -1,0 +1,46 @@
+"""Health checks of the cluster secret: peers that reject it, and a cluster file that contains another secret."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import structlog
+
+from dsdbd.cluster.health import FAIL, Check
+from dsdbd.cluster.secrets.cluster_file import stale_file_warnings
+
+if TYPE_CHECKING:
+    from dsdbd.cluster.local_node import LocalNode
+
+log = structlog.get_logger("daemon")
+
+
+def rejected_secret(node: LocalNode) -> str:
+    """Return the cause and the remedy if the cluster rejects this member's secret, otherwise an empty string."""
+    leader = node.metadata.leader() if node.metadata.has_leader() else ""
+    peers = node.peers.secret_verdicts.rejecting(leader) if node.is_member else []
+    if not peers:
+        return ""
+    file = node.config.meta.cluster_secret_file
+    remedy = (
+        'run "dsdb node invite" on a member that has the current secret, and restart this node with the flags that '
+        "the command prints"
+        if file is None
+        else f"copy the secret of a member to {file}, and restart this node"
+    )
+    return (
+        f"this node's cluster secret is rejected by {', '.join(peers)}, probably because the secret was renewed "
+        f"without this node. To resolve this, {remedy}. The node keeps its data"
+    )
+
+
+def register_checks(node: LocalNode) -> None:
+    """Add the checks to ``/health``.
+
+    A stale cluster file is reported by the renewal itself. The warning starts with the next restart, and lasts until
+    the file is updated.
+    """
+    node.health.register(lambda: [Check("secret", FAIL, reason)] if (reason := rejected_secret(node)) else [])
+    for warning in stale_file_warnings(node):
+        log.warning(warning)
+        node.health.register_warnings("configuration", lambda: stale_file_warnings(node))

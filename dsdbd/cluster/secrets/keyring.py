@@ -1,0 +1,193 @@
+"""Applies the steps of a secret renewal to this node's secrets. ``renewal`` describes the protocol."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import enum
+import uuid
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from dsdbd.cluster.rpc.message_codec import decode_answer, decode_request, encode
+from dsdbd.cluster.rpc.secret import FILE_NAME, is_on_loopback, store_secrets
+from dsdbd.cluster.secrets.cluster_file import current_file_secret
+from dsdbd.errors import DSDBError, MembershipRefused, RequestError, Unavailable
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Iterator
+
+    from dsdbd.cluster.local_node import LocalNode
+
+PATH = "/cluster/secret"
+TIMEOUT_S = 10.0
+_REPEAT = 'run "dsdb node renew-secret" again'
+
+
+class Step(enum.Enum):
+    """What a node is asked to do. Version 0.2.0 cannot decode these values, and responds with a RequestError."""
+
+    SURVEY = "survey"
+    """Report whether the node can take part in a renewal."""
+    BEGIN = "begin"
+    """Reject all earlier renewals from now on."""
+    USE = "prefer"
+    """Use the given secret, and continue to accept the node's other secrets."""
+    SET = "set"
+    """Use the first of the given secrets, and accept only these secrets."""
+    COPY = "copy"
+    """Like SET, but outside a renewal: the leader sends its secrets to a node that it is admitting."""
+
+
+class StepRequest(msgspec.Struct, frozen=True):
+    """Body of ``POST /cluster/secret`` between nodes. ``process`` is the value that the node reported to SURVEY."""
+
+    step: Step
+    renewal: int = 0
+    process: str = ""
+    secrets: tuple[bytes, ...] = ()
+
+
+class StepResponse(msgspec.Struct, frozen=True):
+    """The result of SURVEY. ``cluster_file`` is the path of the node's cluster file if that file contains a secret."""
+
+    process: str = ""
+    cluster_file: str = ""
+    secret_file: str = ""
+
+
+class Keyring:
+    """Changes the secrets of this node, one step at a time. Use it on the event loop."""
+
+    def __init__(self, node: LocalNode) -> None:
+        self._node = node
+        self._process = uuid.uuid4().hex
+        self._stepping = asyncio.Lock()
+        self._renewal = 0
+        """The highest renewal ID for which this process has accepted BEGIN."""
+        self._cancelled_by = ""
+        """The address of the node whose admission has cancelled that renewal."""
+        self._admitting: list[str] = []
+        self._coordinating = 0
+
+    @property
+    def may_send_secrets(self) -> bool:
+        """Whether the connections that this node opens are encrypted or stay on this host."""
+        return self._node.peers.security.is_wanted or is_on_loopback(self._node.config)
+
+    @contextlib.contextmanager
+    def coordinating(self) -> Iterator[None]:
+        """Reject SURVEY within the block, so that clients that retry do not keep superseding each other's renewals."""
+        self._coordinating += 1
+        try:
+            yield
+        finally:
+            self._coordinating -= 1
+
+    @contextlib.asynccontextmanager
+    async def admitting(self, address: str, node_uuid: str) -> AsyncIterator[None]:
+        """Keep renewals from passing over a node that the leader registers within the block.
+
+        The new node receives the leader's secrets, and the leader rejects the remaining steps of the current renewal.
+        Both nodes are then in the state of a member that has missed a step. Raises Unavailable.
+        """
+        node, security = self._node, self._node.peers.security
+        if node_uuid in node.members or not security.secret or node.metadata.state.feature_level < 2:
+            yield
+            return
+        self._admitting.append(address)
+        try:
+            async with self._stepping:
+                self._cancelled_by = address
+            try:
+                if self.may_send_secrets:
+                    await self.send(address, StepRequest(Step.COPY, secrets=security.secrets))
+            except RequestError as error:
+                # Version 0.2.0 keeps its single secret, which is sufficient unless a renewal is unfinished.
+                if len(security.secrets) > 1:
+                    raise Unavailable(
+                        f"a secret renewal is unfinished, and {address} runs an earlier version: upgrade that node, or "
+                        f"{_REPEAT}"
+                    ) from error
+            except DSDBError as error:
+                raise Unavailable(f"cannot send the cluster secret to {address}: {error.message}") from error
+            yield
+        finally:
+            self._admitting.remove(address)
+
+    async def send(self, address: str, request: StepRequest) -> StepResponse:
+        """Run a step on the node at ``address``, which can be this node. Raises DSDBError."""
+        if address == self._node.addresses.tcp:
+            return await self._apply(request)
+        body = await self._node.peers.call(address, "POST", PATH, encode(request), timeout_s=TIMEOUT_S)
+        return decode_answer(body, StepResponse, address)
+
+    async def receive(self, body: bytes) -> bytes:
+        """Run a step for another node and return the encoded response. Raises MembershipRefused or Unavailable."""
+        try:
+            request = decode_request(body, StepRequest)
+        except RequestError as error:
+            # Version 0.2.0 does not order its renewals, so two of them could leave the nodes with different secrets.
+            raise MembershipRefused(
+                "the nodes run different versions, and the secret can be renewed only after all nodes are upgraded"
+            ) from error
+        return encode(await self._apply(request))
+
+    async def _apply(self, request: StepRequest) -> StepResponse:
+        if request.step is Step.SURVEY:
+            return await self._survey()
+        # If the request is cancelled, the lock must remain held until the thread that writes the files has finished.
+        await asyncio.shield(self._change(request))
+        return StepResponse()
+
+    async def _survey(self) -> StepResponse:
+        config, here = self._node.config, self._node.addresses.tcp
+        secret_file = config.meta.dir / FILE_NAME
+        if config.meta.cluster_secret_file is not None:
+            raise MembershipRefused(
+                f"{here} reads the secret from {config.meta.cluster_secret_file}, which DSDB does not change. Move "
+                f"that file to {secret_file}, remove [meta] cluster-secret-file, restart the node, and {_REPEAT}"
+            )
+        if self._coordinating:
+            raise MembershipRefused(f"the cluster secret is being changed already, by {here}; one renewal is enough")
+        file = config.cluster_file
+        has_secret = file is not None and await asyncio.to_thread(current_file_secret, file)
+        return StepResponse(self._process, str(file.path) if file and has_secret else "", str(secret_file))
+
+    async def _change(self, request: StepRequest) -> None:
+        node = self._node
+        async with self._stepping:
+            if request.step is Step.COPY:
+                # A delayed request must not undo a renewal.
+                if not (node.is_member or self._renewal or node.config.meta.cluster_secret_file):
+                    await self._store(request.secrets)
+                return
+            self._check_order(request)
+            if request.step is Step.BEGIN:
+                self._renewal, self._cancelled_by = request.renewal, ""
+            elif request.step is Step.USE:
+                await self._store(tuple(dict.fromkeys((*request.secrets, *node.peers.security.secrets))))
+            else:
+                await self._store(request.secrets)
+
+    def _check_order(self, request: StepRequest) -> None:
+        """Raise MembershipRefused unless the step belongs to the newest renewal and that renewal may continue."""
+        here = self._node.addresses.tcp
+        if request.process != self._process:
+            raise MembershipRefused(f"{here} has restarted during the renewal; {_REPEAT}")
+        if request.renewal < self._renewal:
+            raise MembershipRefused("a later renewal has superseded it; one renewal is enough")
+        joining = next(iter(self._admitting), "" if request.step is Step.BEGIN else self._cancelled_by)
+        if joining:
+            raise MembershipRefused(f'{joining} is joining the cluster; when "dsdb node list" shows it, {_REPEAT}')
+
+    async def _store(self, secrets: tuple[bytes, ...]) -> None:
+        """Store the secrets, then use them."""
+        meta_dir, security = self._node.config.meta.dir, self._node.peers.security
+        try:
+            await asyncio.to_thread(store_secrets, meta_dir, secrets)
+        except OSError as error:
+            raise Unavailable(f"cannot store the cluster secret in {meta_dir}: {error.strerror}") from error
+        if secrets != security.secrets:
+            await asyncio.to_thread(security.use, *secrets)

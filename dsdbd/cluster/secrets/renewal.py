@@ -1,0 +1,135 @@
+"""Coordinates a renewal of the cluster secret while the cluster serves requests.
+
+The protocol maintains one invariant: every member accepts every secret that a member uses. A step starts only after all
+members have confirmed the previous step, so the invariant holds wherever a renewal is interrupted.
+
+1. ``SURVEY`` checks that every member can take part, and identifies its process.
+2. The coordinator commits an entry to the Raft log. The index of this entry is the ID of the renewal, so Raft orders
+   all renewals. Secrets are sent directly to the members and never enter the Raft log.
+3. ``BEGIN`` makes every member reject the steps of renewals with a lower ID. This fences off an earlier coordinator
+   that was paused or whose requests are delayed. No lock has to be released if a coordinator crashes.
+4. ``USE`` returns all members to the coordinator's secret, because an interrupted renewal can leave two in use.
+5. Three ``SET`` steps make the members accept the new secret, use it, and forget the old secret.
+
+A member keeps the highest ID in memory only. That is sufficient because steps are addressed to the process that
+responded to ``SURVEY``: every ID that an earlier process has seen was committed before this renewal's ID.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from typing import TYPE_CHECKING
+
+import msgspec
+import structlog
+
+from dsdbd.cluster.secrets.keyring import TIMEOUT_S, Step, StepRequest, StepResponse
+from dsdbd.errors import DSDBError, MembershipRefused, RequestError, SecretRefused, Unavailable
+from dsdbd.meta.commands import RaiseFeatureLevel
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from dsdbd.cluster.local_node import LocalNode
+    from dsdbd.cluster.secrets.keyring import Keyring
+
+_UNCHANGED = "the secret was not changed"
+_UNFINISHED = "the old secret may still be accepted"
+_REPEAT = 'run "dsdb node renew-secret" again'
+log = structlog.get_logger("membership")
+
+
+class StaleClusterFile(msgspec.Struct, frozen=True):
+    """A cluster file that contains a previous secret, and the file on the same node that has the current secret."""
+
+    node: str
+    path: str
+    secret_file: str
+
+
+class Renewed(msgspec.Struct, frozen=True):
+    """Response of ``POST /cluster/renew-secret``."""
+
+    nodes: int
+    stale_cluster_files: list[StaleClusterFile]
+
+
+async def renew_secret(node: LocalNode, keyring: Keyring) -> Renewed:
+    """Give all members a new secret.
+
+    Raises RequestError, MembershipRefused or Unavailable. The members continue to accept each other after any failure.
+    """
+    await node.metadata.barrier(TIMEOUT_S)
+    _check_cluster(node, keyring)
+    members = _members(node)
+    survey = await _run(keyring, dict.fromkeys(members, StepRequest(Step.SURVEY)), _UNCHANGED)
+    with keyring.coordinating():
+        # This command changes nothing, and nodes of every version can apply it. Only its index is needed.
+        renewal = (await node.metadata.propose(RaiseFeatureLevel(node.metadata.state.feature_level))).index
+
+        async def run(step: Step, outcome: str, *wanted: bytes) -> dict[str, StepResponse]:
+            requests = {one: StepRequest(step, renewal, survey[one].process, wanted) for one in members}
+            return await _run(keyring, requests, outcome)
+
+        await run(Step.BEGIN, _UNCHANGED)
+        # A node that is admitted from now on cancels the renewal (``Keyring.admitting``).
+        await node.metadata.barrier(TIMEOUT_S)
+        if joined := _members(node) - members:
+            raise MembershipRefused(f"{min(joined)} joined the cluster during the renewal; {_UNCHANGED}: {_REPEAT}")
+        old, new = node.peers.security.secret, secrets.token_hex(32).encode()
+        await run(Step.USE, _UNCHANGED, old)
+        await run(Step.SET, _UNCHANGED, old, new)
+        await run(Step.SET, _UNFINISHED, new, old)
+        await run(Step.SET, _UNFINISHED, new)
+    log.info("cluster secret changed", nodes=len(members), renewal=renewal)
+    stale = [StaleClusterFile(name, one.cluster_file, one.secret_file) for name, one in survey.items()]
+    return Renewed(len(members), [one for one in stale if one.path])
+
+
+def _members(node: LocalNode) -> set[str]:
+    return {node.addresses.tcp, *(one.tcp_addr for one in node.metadata.state.nodes if one.uuid != node.uuid)}
+
+
+def _check_cluster(node: LocalNode, keyring: Keyring) -> None:
+    """Raise RequestError or MembershipRefused if this node cannot coordinate a renewal."""
+    if not node.peers.security.secret:
+        raise RequestError("this cluster has no secret: its nodes can be reached only from this host")
+    if node.metadata.state.feature_level < 2:
+        raise MembershipRefused("some nodes run version 0.1.0, which cannot change the secret: upgrade them first")
+    if not keyring.may_send_secrets:
+        raise MembershipRefused(
+            "this node sends unencrypted, and the new secret could be read on the network: set [cluster] "
+            "encryption to auto, or run the command on another node"
+        )
+
+
+async def _run(keyring: Keyring, requests: Mapping[str, StepRequest], outcome: str) -> dict[str, StepResponse]:
+    """Run one step on all members, by address. ``outcome`` describes the state of the cluster if the step fails."""
+    addresses = sorted(requests)
+    results = await asyncio.gather(*(keyring.send(one, requests[one]) for one in addresses), return_exceptions=True)
+    responses = {}
+    for address, result in zip(addresses, results, strict=True):
+        if isinstance(result, DSDBError):
+            raise _explain(address, result, outcome) from result
+        if isinstance(result, BaseException):
+            raise result
+        responses[address] = result
+    return responses
+
+
+def _explain(address: str, error: DSDBError, outcome: str) -> DSDBError:
+    """Return the error for the operator when a member has failed a step."""
+    if isinstance(error, RequestError):
+        return MembershipRefused(
+            f"{address} runs an earlier version, which cannot renew the secret safely; {outcome}. Upgrade all nodes, "
+            f"then {_REPEAT}"
+        )
+    if isinstance(error, SecretRefused):
+        return Unavailable(f"{outcome}: {error.message.removesuffix('.')}. Then {_REPEAT}")
+    if isinstance(error, MembershipRefused):
+        return MembershipRefused(f"this renewal was not completed: {error.message}")
+    return Unavailable(
+        f"{address} cannot take part in the renewal: {error.message}; {outcome}. Bring that node back or remove it "
+        f"from the cluster, then {_REPEAT}"
+    )
