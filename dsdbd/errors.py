@@ -33,6 +33,7 @@
         ├── UsageError                exit 2                the command line cannot be understood
         ├── StorageFull               exit 10
         ├── StorageCorrupt            exit 11
+        ├── StorageFailed             exit 16               an I/O error, which may be temporary
         ├── IdentityError             exit 12               foreign cluster, cloned or wiped identity
         ├── RemovedError              exit 13               this node was removed; do not restart
         ├── AddressError              exit 14               port in use, name that does not resolve
@@ -278,6 +279,13 @@ class StorageCorrupt(StartError):
 
     exit_code = 11
     code = "storage_corrupt"
+
+
+class StorageFailed(StartError):
+    """A disk reported an I/O error. The error may be temporary, so systemd restarts the daemon."""
+
+    exit_code = 16
+    code = "storage_failed"
 
 
 class IdentityError(StartError):

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from dsdbd.decoding import decode_json
-from dsdbd.errors import IdentityError, StorageCorrupt
+from dsdbd.errors import IdentityError, StorageCorrupt, StorageFailed
 from dsdbd.system.durable_files import write_atomic
 
 if TYPE_CHECKING:
@@ -69,7 +69,8 @@ class Identity(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_def
 def load_identity(meta_dir: Path) -> Identity | None:
     """The stored identity, or None in a directory that was never used.
 
-    Raises StorageCorrupt for a file that cannot be read, IdentityError for Raft data without an identity.
+    Raises StorageFailed after an I/O error, StorageCorrupt for a corrupt file, and IdentityError for Raft data without
+    an identity.
     """
     path = meta_dir / FILE_NAME
     try:
@@ -81,7 +82,12 @@ def load_identity(meta_dir: Path) -> Identity | None:
                 f"from a copy of the directory. If there is none, {replace_member()}."
             ) from None
         return None
-    except (msgspec.MsgspecError, UnicodeDecodeError, OSError) as error:
+    except OSError as error:
+        raise StorageFailed(
+            f"cannot read the node's identity {path}: {error.strerror}; check the disk, and that this user may read "
+            "the file"
+        ) from error
+    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise StorageCorrupt(
             f"cannot read the node's identity {path}: {error}. Restore the file from a copy; if there is none, "
             f"{replace_member()}."

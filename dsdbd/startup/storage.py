@@ -11,7 +11,7 @@ import structlog
 
 from dsdbd.cluster.disks.identity import Kind
 from dsdbd.cluster.disks.lost import drop_replicas, set_aside
-from dsdbd.errors import ConfigError, DSDBError, StorageCorrupt
+from dsdbd.errors import ConfigError, DSDBError, StorageFailed
 from dsdbd.meta.identity import FORMAT as IDENTITY_FORMAT
 from dsdbd.storage import Store, StoreSettings
 from dsdbd.storage.segment.format import FIRST_FORMAT, FORMAT
@@ -47,7 +47,8 @@ async def open_store(services: Services) -> None:
         return
 
     def fatal(error: BaseException) -> None:
-        wrapped = error if isinstance(error, DSDBError) else StorageCorrupt(f"the storage stopped: {error}")
+        reason = f"the storage stopped: {error}; check the disk (sudo dmesg), then run: sudo service dsdb start"
+        wrapped = error if isinstance(error, DSDBError) else StorageFailed(reason)
         loop.call_soon_threadsafe(node.fail, wrapped)
 
     def file_format() -> int:

@@ -10,7 +10,7 @@ from concurrent.futures import Future
 from pathlib import Path
 from weakref import WeakValueDictionary
 
-from dsdbd.errors import DiskFull, DSDBError, Overloaded, ShardUnavailable, StorageCorrupt, StorageFull
+from dsdbd.errors import DiskFull, DSDBError, Overloaded, ShardUnavailable, StorageFailed, StorageFull
 from dsdbd.limits import LATE_BATCH_NS
 from dsdbd.model.columns import Batch, Points
 from dsdbd.model.encoding.batch_codec import encode_batch
@@ -123,7 +123,7 @@ class Store:
     def open(self, progress: Callable[[str], None]) -> None:
         """Find the shards, replay the log, start the threads.
 
-        Raises StorageFull when the directories cannot be created for lack of space, StorageCorrupt when the disk cannot
+        Raises StorageFull when the directories cannot be created for lack of space, StorageFailed when the disk cannot
         be read. Damaged files are quarantined and named in problems().
         """
         try:
@@ -146,7 +146,7 @@ class Store:
             self.close()
             if is_disk_full(error):
                 raise StorageFull(f"storage cannot start: no space for {self._data_dir} or {self._wal_dir}") from error
-            raise StorageCorrupt(
+            raise StorageFailed(
                 f"storage cannot start: {error}; check the disk under {self._data_dir} and {self._wal_dir}"
             ) from error
         self._log.sequence = replayed.newest

@@ -51,7 +51,8 @@ PYTHON_END
         --requirement "$work/requirements.txt"
 }
 
-# Removes the parts of libraries that DSDB never imports: tests, headers, sources, and the cloud and RPC parts of Arrow.
+# Removes the parts of libraries that DSDB never imports: tests, headers, sources, Arrow Flight, and Arrow's file
+# systems other than S3.
 prune_libraries() (
     cd "$library"
     rm -rf bin include share
@@ -60,7 +61,7 @@ prune_libraries() (
         -o -name py.typed \) -delete
     rm -rf pyarrow/include pyarrow/includes pyarrow/src pyarrow/libarrow_python*.so \
         pyarrow/libarrow_python*.so.*.*.* pyarrow/libarrow_flight.so* pyarrow/libarrow_python_flight.so* \
-        pyarrow/libarrow_s3.so* pyarrow/_flight.* pyarrow/flight.py pyarrow/_s3fs.* pyarrow/_gcsfs.* \
+        pyarrow/_flight.* pyarrow/flight.py pyarrow/_gcsfs.* \
         pyarrow/_azurefs.* pyarrow/_hdfs.* pyarrow/_pyarrow_cpp_tests.* numpy/f2py numpy/_core/include
     # These files name paths of this machine, or files that were removed.
     rm -f ./*.dist-info/{RECORD,INSTALLER,REQUESTED,direct_url.json}
@@ -88,14 +89,26 @@ check_bundle() {
     missing=$(find "$library" -name '*.so*' -type f -exec ldd {} + 2>&1 | grep 'not found' || true)
     [ -z "$missing" ] || fail "the bundle lacks shared libraries: $missing"
     "$PYTHON" -ISB - "$library" <<'PYTHON_END'
-import importlib, pkgutil, sys
+import ast, importlib, pathlib, pkgutil, sys, zoneinfo
 sys.path.insert(0, sys.argv[1])
-for name in ("duckdb", "pyarrow.compute", "pyarrow.dataset", "pyarrow.parquet", "pyarrow.csv", "pyarrow.ipc", "pyarrow.json"):
-    importlib.import_module(name)
 for root in ("dsdbd", "dsdb_cli"):
     for module in pkgutil.walk_packages([f"{sys.argv[1]}/{root}"], root + "."):
         if not module.name.endswith("__main__"):
             importlib.import_module(module.name)
+    # Functions import some libraries only when they are called.
+    for path in pathlib.Path(sys.argv[1], root).rglob("*.py"):
+        for node in ast.walk(ast.parse(path.read_bytes())):
+            if isinstance(node, ast.Import | ast.ImportFrom) and node.col_offset and " dsdb" not in ast.unparse(node):
+                exec(ast.unparse(node), {})
+# Libraries load these parts on first use.
+import duckdb, pyarrow
+from pyarrow.fs import S3FileSystem
+for codec in ("snappy", "zstd", "gzip", "lz4", "brotli"):
+    pyarrow.compress(b"x", codec)
+zoneinfo.reset_tzpath([])
+zoneinfo.ZoneInfo("Europe/Berlin")
+database = duckdb.connect(config={"autoinstall_known_extensions": False, "autoload_known_extensions": False})
+database.sql("SELECT now() AT TIME ZONE 'Europe/Berlin', to_json(1)").to_arrow_table()
 outside = [m for m in sys.modules.values() if "-packages" in (getattr(m, "__file__", None) or "")]
 sys.exit(f"modules from outside the bundle: {outside}" if outside else 0)
 PYTHON_END

@@ -70,7 +70,7 @@ def test_every_file_belongs_to_root_and_is_writable_only_by_root(members: dict[s
 
 def test_the_package_holds_only_files_that_run(members: dict[str, tarfile.TarInfo]) -> None:
     library = [name.removeprefix("/usr/lib/dsdb/") for name in members if name.startswith("/usr/lib/dsdb/")]
-    unwanted = re.compile(r"(^|/)tests/|/RECORD$|direct_url\.json$|\.pyx$|\.pxd$|\.h$|arrow_flight|arrow_s3")
+    unwanted = re.compile(r"(^|/)tests/|/RECORD$|direct_url\.json$|\.pyx$|\.pxd$|\.h$|arrow_flight")
     assert [name for name in library if unwanted.search(name)] == []
     sources = {name for name in library if name.endswith(".py")}
     for root in ("dsdbd", "dsdb_cli"):

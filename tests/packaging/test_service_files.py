@@ -51,7 +51,7 @@ def test_the_daemon_is_confined() -> None:
 def test_systemd_does_not_restart_after_permanent_errors() -> None:
     from dsdbd import errors
 
-    repeated = {errors.StorageFull.exit_code, errors.AddressError.exit_code}
+    repeated = {errors.StorageFull.exit_code, errors.StorageFailed.exit_code, errors.AddressError.exit_code}
     final = {kind.exit_code for kind in errors.StartError.__subclasses__()} - repeated
     line = re.search(r"^RestartPreventExitStatus=(.*)$", UNIT.read_text(), re.MULTILINE)
     assert line is not None

@@ -11,7 +11,7 @@ import pyarrow as pa
 import pytest
 from msgspec import structs
 
-from dsdbd.errors import DiskFull, OutcomeUnknown, ShardUnavailable, StorageCorrupt
+from dsdbd.errors import DiskFull, OutcomeUnknown, ShardUnavailable, StorageFailed
 from dsdbd.model.columns import Batch
 from dsdbd.model.predicate import TagEquals
 from dsdbd.storage import Store, StoreSettings
@@ -188,6 +188,6 @@ def test_a_node_with_deletions_in_its_log_starts_though_the_disk_is_full(
 def test_a_data_directory_that_is_a_file_is_reported_in_one_sentence(tmp_path: Path) -> None:
     (tmp_path / "data").write_text("")
     store = Store(data_dir=tmp_path / "data" / "x", wal_dir=tmp_path / "wal")
-    with pytest.raises(StorageCorrupt, match=r"storage cannot start: .*data"):
+    with pytest.raises(StorageFailed, match=r"storage cannot start: .*data"):
         store.open(lambda text: None)
     store.close()

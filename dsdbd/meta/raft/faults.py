@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from dsdbd.errors import DSDBError, StorageCorrupt, StorageFull
+from dsdbd.errors import DSDBError, StorageCorrupt, StorageFailed, StorageFull
 from dsdbd.system.free_space import FULL_ERRNOS
 
 DISK_FULL: Final = 100
@@ -42,6 +42,8 @@ def storage_error(what: str, error: Exception) -> DSDBError:
     """The error that ends the daemon after a failure of journal or snapshot."""
     if is_disk_full(error):
         return StorageFull(f"{what}: the disk is full; free space and start again")
+    if isinstance(error, OSError):
+        return StorageFailed(f"{what}: {error}; check the disk (sudo dmesg), then run: sudo service dsdb start")
     return StorageCorrupt(
         f"{what}: {error}; check the disk. If it cannot be read any more, restore the directory as it was when "
         "the node stopped; where other meta nodes run, they have the same metadata, and this node can be replaced"

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from dsdbd import limits
-from dsdbd.errors import BodyTooLarge, IdentityError, MetaRefused, StorageCorrupt, StorageFull
+from dsdbd.errors import BodyTooLarge, IdentityError, MetaRefused, StorageCorrupt, StorageFailed, StorageFull
 from dsdbd.meta.raft import NotCommitted, RaftNode, RaftTimings
 from dsdbd.meta.raft.faults import storage_error
 from dsdbd.meta.raft.log.disk_space import BALLAST_BYTES, BallastFile, DiskSpace
@@ -269,7 +269,7 @@ def test_a_failed_sync_ends_the_node_once(tmp_path):
         assert refused.value.outcome_unknown
         await eventually(lambda: member.fatal)
         assert len(member.fatal) == 1
-        assert isinstance(member.fatal[0], StorageCorrupt)
+        assert isinstance(member.fatal[0], StorageFailed)
         assert "Input/output" in str(member.fatal[0])
         assert not member.node.status().has_quorum
         await member.stop()

@@ -12,7 +12,7 @@ from dsdbd.cluster.membership.messages import AddressChange
 from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.membership.renaming.announcement import addresses_of_others
 from dsdbd.cluster.rpc.client import PeerClient
-from dsdbd.errors import CorruptData, IdentityError, MembershipRefused, StorageCorrupt
+from dsdbd.errors import CorruptData, IdentityError, MembershipRefused, StorageCorrupt, StorageFailed
 from dsdbd.meta.identity import Phase, is_being_renamed, save_identity
 from dsdbd.meta.raft.log.offline import locked, rename_voter
 from dsdbd.meta.stored_metadata import read_metadata
@@ -85,7 +85,8 @@ def _read(meta_dir: Path) -> StoredMetadata:
     try:
         return read_metadata(meta_dir)
     except (CorruptData, OSError) as error:
-        raise StorageCorrupt(f"the metadata in {meta_dir} cannot be read: {error}") from error
+        kind = StorageFailed if isinstance(error, OSError) else StorageCorrupt
+        raise kind(f"the metadata in {meta_dir} cannot be read: {error}") from error
 
 
 def _rename(identity: Identity, tcp_addr: str, meta_dir: Path) -> Identity:
