@@ -31,6 +31,10 @@ def main() -> int:
         from dsdbd.backup import program
 
         return program.main(words)
+    if words[:1] == ["import"]:
+        from dsdbd.offline import program as offline
+
+        return offline.main(words[1:])
     if words[:1] in (["report"], ["doctor"]):
         from dsdbd.diagnosis import program as diagnosis
 

@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from dsdb_cli.commands.import_options import ImportOptions, parse_import
+from dsdb_cli.dispatch import become_daemon
 from dsdb_cli.errors import ShellError, UsageError
 from dsdb_cli.importing.copier import Copier
 from dsdb_cli.importing.kinds import open_source
@@ -30,6 +31,7 @@ Copies databases and points into the cluster. A SOURCE is recognised by its cont
   table.csv                   a table with a header, also as spreadsheets save it, and answers of InfluxDB as CSV
   table.parquet               a Parquet file, or a directory of them
   directory                   a backup of InfluxDB 1.x (influxd backup), or its data directory while it is stopped
+  /var/lib/dsdb/data          the data directory of a stopped DSDB node, its parent, a shard, or set-aside shards
 
 Flags of what is read:
   -database 'name'            only this database; where the source names none, the one that gets the points
@@ -51,10 +53,16 @@ Flags for tables, where they do not show it themselves:
   -encoding 'name'            encoding of a text that is not Unicode (default cp1252)
   -dry-run                    say what would be written, and write nothing
 
+Flags for the directories of a DSDB node; import all replicas with one command:
+  -wal-dir 'path|none'        WAL directory (default: found next to the data directory); none if it is lost
+  -meta-dir 'path|none'       metadata directory (default: found next to the data directory); none to ignore it
+  -newdb 'name'               import the database given by -database under this name
+  -force                      also import shards whose points may have been dropped or deleted since
+
 Flags of what is written:
   -pps 'number'               points per second (default 0: as fast as it can)
   -consistency 'any|one|quorum|all'
-                              owners that must confirm a write (default any)
+                              owners that must confirm a write (default any; quorum for the directories of a node)
   -host, -port, -username, -password, -ssl, -unsafeSsl
                               the cluster, as for the shell
 
@@ -73,6 +81,9 @@ def run_import(words: Sequence[str], environ: Mapping[str, str]) -> int:
     if options.show_help:
         print(USAGE, end="")
         return 0
+    if options.reads_nodes:
+        # Only the daemon's program contains the storage engine.
+        become_daemon(["import", *words])
     gc.set_threshold(_COLLECTED_OBJECTS)
     if options.ask_source_password:
         credentials = Credentials(options.source.credentials.username, ask("password of the source: ", True))

@@ -10,11 +10,19 @@ from dsdb_cli.commands.table_options import TABLE_FLAGS, table_options
 from dsdb_cli.errors import UsageError
 from dsdb_cli.flags import Kind, Parsed, Value, parse_flags
 from dsdb_cli.importing.copier import CopyOptions
+from dsdb_cli.importing.node_directories import absolute_path, is_node_directory, reject_unreadable
 from dsdb_cli.importing.options import SourceOptions, time_of
 from dsdb_cli.server.client import Credentials
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, server_options
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, PRECISION_NS
 
+_NODE_FLAGS: Mapping[str, Kind] = {
+    "wal-dir": Kind.TEXT,
+    "meta-dir": Kind.TEXT,
+    "newdb": Kind.TEXT,
+    "force": Kind.SWITCH,
+}
+_NOT_FOR_NODES = ("precision", "measurement", "tags", *TABLE_FLAGS, "source-username", "source-password")
 IMPORT_FLAGS: Mapping[str, Kind] = {
     **{name: kind for name, kind in SERVER_FLAGS.items() if name != "format"},
     "database": Kind.TEXT,
@@ -25,6 +33,7 @@ IMPORT_FLAGS: Mapping[str, Kind] = {
     "measurement": Kind.TEXT,
     "tags": Kind.TEXT,
     **TABLE_FLAGS,
+    **_NODE_FLAGS,
     "dry-run": Kind.SWITCH,
     "pps": Kind.INTEGER,
     "consistency": Kind.TEXT,
@@ -35,8 +44,21 @@ _CONSISTENCIES = ("any", "one", "quorum", "all")
 
 
 @dataclass(frozen=True, slots=True)
+class NodeOptions:
+    """The flags that apply only to the directories of a DSDB node."""
+
+    wal_dir: str
+    meta_dir: str
+    new_database: str
+    force: bool
+
+
+@dataclass(frozen=True, slots=True)
 class ImportOptions:
-    """The command line of `dsdb import`. ``ask_source_password``: the flag was given empty."""
+    """The command line of `dsdb import`.
+
+    ``ask_source_password``: the flag was given empty. ``reads_nodes``: the sources are directories of DSDB nodes.
+    """
 
     server: ServerOptions
     locations: tuple[str, ...]
@@ -45,6 +67,8 @@ class ImportOptions:
     ask_source_password: bool
     dry_run: bool
     show_help: bool
+    reads_nodes: bool
+    node: NodeOptions
 
 
 def parse_import(words: Sequence[str], environ: Mapping[str, str]) -> ImportOptions:
@@ -61,7 +85,10 @@ def parse_import(words: Sequence[str], environ: Mapping[str, str]) -> ImportOpti
     show_help = parsed.switch("h") or parsed.switch("help")
     if not locations and not show_help:
         raise UsageError("dsdb import needs a source: a file, a directory, or the address of a server")
-    consistency = parsed.text("consistency", "any")
+    reads_nodes = any(is_node_directory(absolute_path(location)) for location in locations)
+    if not show_help:
+        _check_flags(parsed, locations, reads_nodes=reads_nodes)
+    consistency = parsed.text("consistency", "quorum" if reads_nodes else "any")
     if consistency not in _CONSISTENCIES:
         raise UsageError(f'invalid value "{consistency}" for flag -consistency: it takes {", ".join(_CONSISTENCIES)}')
     return ImportOptions(
@@ -72,7 +99,26 @@ def parse_import(words: Sequence[str], environ: Mapping[str, str]) -> ImportOpti
         "source-password" in values and not values["source-password"],
         parsed.switch("dry-run"),
         show_help,
+        reads_nodes,
+        _node_options(parsed),
     )
+
+
+def _node_options(parsed: Parsed) -> NodeOptions:
+    new_database = "" if parsed.text("newdb") == parsed.text("database") else parsed.text("newdb")
+    return NodeOptions(parsed.text("wal-dir"), parsed.text("meta-dir"), new_database, parsed.switch("force"))
+
+
+def _check_flags(parsed: Parsed, locations: Sequence[str], *, reads_nodes: bool) -> None:
+    """Reject the flags that do not apply to the kind of source."""
+    for location in locations:
+        reject_unreadable(location)
+    for flag in _NOT_FOR_NODES if reads_nodes else _NODE_FLAGS:
+        if flag in parsed.values:
+            verb = "does not apply" if reads_nodes else "applies only"
+            raise UsageError(f"-{flag} {verb} to the data directory of a DSDB node")
+    if parsed.text("newdb") and not parsed.text("database"):
+        raise UsageError("-newdb requires -database")
 
 
 def _source_options(parsed: Parsed, environ: Mapping[str, str]) -> SourceOptions:

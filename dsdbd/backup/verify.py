@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from dsdb_cli.errors import ShellError
 from dsdb_cli.importing.influxdb_files.directories import find_files
+from dsdb_cli.importing.node_directories import is_node_directory
 from dsdbd.backup.directory import BackupDirectory, manifest_name
 from dsdbd.backup.files.destination import open_destination
 from dsdbd.backup.moment import Moment, find_moment, parts_at
@@ -16,6 +17,7 @@ from dsdbd.backup.shard import open_shard, paths_of
 from dsdbd.coordinator.backup.manifest import Scope, differing, grid_digests
 from dsdbd.errors import CorruptData, NotFound
 from dsdbd.text.bucket_address import is_bucket
+from dsdbd.text.import_command import import_command
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -86,6 +88,8 @@ def _choose_moment(directory: BackupDirectory, scope: Scope, at_ns: int, report:
 def open_directory(options: RestoreOptions) -> BackupDirectory:
     """The backups that the command line names. Raises ShellError for files of InfluxDB, which another command reads."""
     path = Path(options.destination)
+    if not is_bucket(options.destination) and is_node_directory(path):
+        raise ShellError(f"{path} is a directory of a node, not a backup. To copy its points: {import_command(path)}")
     if not is_bucket(options.destination) and path.is_dir() and find_files(path) is not None:
         raise ShellError(f"{path} has files of InfluxDB 1.x: 'dsdb import {path}' copies their points into the cluster")
     return BackupDirectory(open_destination(options.destination))

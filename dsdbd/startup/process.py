@@ -14,7 +14,7 @@ import uvloop
 
 from dsdbd.cluster.disks.marks import DiskMarks, parse_accepted
 from dsdbd.config import Config, directories_of, load_config
-from dsdbd.errors import ConfigError, DSDBError
+from dsdbd.errors import ConfigError, DSDBError, IdentityError, RemovedError, StorageCorrupt
 from dsdbd.meta.identity import FILE_NAME as IDENTITY_FILE
 from dsdbd.meta.identity import load_identity
 from dsdbd.system import directories, service_manager
@@ -71,16 +71,17 @@ def _run(invocation: Invocation, serve: Serve) -> None:
         if FILE_VARIABLE not in os.environ:
             _leave_root(invocation, config)
         _publish_address(config)
+        marks = DiskMarks(config, parse_accepted(invocation.accept_lost_data))
         try:
             # The runner is never closed: that would wait for threads, too.
-            asyncio.Runner(loop_factory=uvloop.new_event_loop).run(
-                serve(config, DiskMarks(config, parse_accepted(invocation.accept_lost_data)))
-            )
+            asyncio.Runner(loop_factory=uvloop.new_event_loop).run(serve(config, marks))
         except Exception as error:
             refusal = directories.refusal(error, directories_of(config).values())
-            if refusal is None:
-                raise
-            raise refusal from error
+            if refusal is not None:
+                raise refusal from error
+            if isinstance(error, IdentityError | RemovedError | StorageCorrupt):
+                raise type(error)(marks.with_import_advice(error.message)) from error
+            raise
 
 
 def _has_identity(config: Config) -> bool:

@@ -5,7 +5,9 @@ The stored data are intact in these cases, so no message advises to restore or r
 
 from __future__ import annotations
 
+import contextlib
 import errno
+import fcntl
 import os
 import pwd
 import re
@@ -89,6 +91,31 @@ def _refused(path: Path, own: Path, directories: Iterable[Path], number: int) ->
     else:
         what_to_do = f"make the directory for it: install -d -o {account} {path}"
     return StartError(f"the account {account} may not use {path}; {what_to_do}")
+
+
+def lock_until_exit(directory: Path) -> None:
+    """Show `dsdb import` that this process uses a directory, if its file system supports locks."""
+    with contextlib.suppress(OSError):
+        descriptor = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except OSError:
+            os.close(descriptor)
+
+
+def is_locked(path: Path) -> bool:
+    """Return whether a process holds an exclusive lock on a file or directory. Works on a read-only file system."""
+    try:
+        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    except OSError:
+        return False
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except OSError as error:
+        return isinstance(error, BlockingIOError)
+    finally:
+        os.close(descriptor)
+    return False
 
 
 def _account() -> str:

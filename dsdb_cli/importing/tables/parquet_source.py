@@ -118,8 +118,8 @@ class ParquetSource:
         roles = {field.name: (field.metadata or {}).get(b"dsdb.role", b"").decode() for field in schema}
         if "version" in roles.values():
             raise SourceError(
-                f"{path} belongs to the data directory of a node, where versions of points stand beside each other: "
-                "dsdb export on that cluster gives the points."
+                f"{path} is a segment of a DSDB node and may contain deleted and overwritten values. Pass the node's "
+                "data directory to dsdb import, or the directory of a backup to dsdb restore."
             )
         times = [name for name, role in roles.items() if role == "time"] or self._time_columns(schema)
         if not times:

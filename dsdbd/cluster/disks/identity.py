@@ -16,6 +16,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from dsdbd.text.import_command import import_command
+
 MARK_FILE = "node-disk.json"
 """In each of the three directories."""
 RECORD_FILE = "disks.json"
@@ -144,23 +146,35 @@ def problem(paths: Mapping[Kind, str], situation: Situation, mark: Mark | None, 
                 )
             whose = f"the {mark.directory} directory of node {mark.uuid} of cluster {mark.cluster_id}"
             return (
-                f"{where} is {whose}, not this node's: mount this node's own disk there. If that is lost, move what is "
-                "there to another place, where it stays whole, and start again"
+                f"{where} is {whose}, not this node's: mount this node's own disk there. If that disk is lost, move "
+                f"the files to another place, keep them, and start again{_import_advice(paths, 'Its')}"
             )
         case Situation.OLDER:
             copies, newest, lost = ("older copies", "ones", "they are") if many else ("an older copy", "one", "that is")
             return (
                 f"{where} {'are' if many else 'is'} {copies} of this node's: put the newest {newest} back. If {lost} "
                 f"lost, {flag}: points of the older copy count where no other node has them"
+                + _import_advice(paths, "While the node is stopped, the")
             )
         case Situation.NEWER:
             return (
                 f"{where} {'are' if many else 'is'} newer than the metadata directory, which is an older copy: put the "
                 f"newest one back. If that is lost, {flag}: shards that the older metadata do not know are set aside, "
-                "not removed"
+                f"not removed{_import_advice(paths, 'While the node is stopped, the')}"
             )
         case _:
             return ""
+
+
+def _import_advice(paths: Mapping[Kind, str], start: str) -> str:
+    """Return a further sentence with the command that reads the directories; hints cannot be imported."""
+    if Kind.DATA in paths:
+        command = import_command(paths[Kind.DATA], paths.get(Kind.WAL))
+    elif Kind.WAL in paths:
+        command = import_command(paths[Kind.WAL])
+    else:
+        return ""
+    return f". {start} points can be copied into a running cluster with: {command}"
 
 
 def _given_up(kinds: Collection[Kind]) -> str:
@@ -177,17 +191,18 @@ def _listed(paths: Mapping[Kind, str]) -> str:
 def stranger(
     paths: Mapping[Kind, str], marks: Mapping[Kind, Mark | None], meta_dir: str, *, of_influxdb: bool = False
 ) -> str:
-    """Why a node without an identity must not begin beside directories that hold points."""
+    """Return why a node without an identity must not start with directories that hold points."""
     owner = next((mark for mark in marks.values() if mark is not None), None)
     if owner is None and of_influxdb:
         return (
             f"{_listed(paths)} {'holds' if len(paths) == 1 else 'hold'} the files of InfluxDB, which DSDB neither "
-            "reads nor changes. Name new directories in the configuration, and copy the databases with 'dsdb import'"
+            "reads nor changes. Set other directories in the configuration, start the node, and copy the databases "
+            f"with: {import_command(paths.get(Kind.DATA, 'DIRECTORY'))}"
         )
     whose = "another node" if owner is None else f"node {owner.uuid} of cluster {owner.cluster_id}"
     return (
         f"{_listed(paths)} {'holds' if len(paths) == 1 else 'hold'} points of {whose}, and {meta_dir} does not say "
-        f"that this node is that one. To go on as that node, put its metadata directory back. To begin as a new node, "
-        f"move {'the directory' if len(paths) == 1 else 'these directories'} to another place first: nothing else "
-        "may have these points"
+        "that this node is that one. To continue as that node, mount or restore its metadata directory. If that "
+        "directory is lost, move the data, wal and hh directories to another place, start an empty node, and import "
+        "them."
     )

@@ -6,6 +6,7 @@ the next time the same numbers are written again. A mark that cannot be written,
 
 from __future__ import annotations
 
+import contextlib
 import re
 import threading
 from typing import TYPE_CHECKING
@@ -39,7 +40,8 @@ from dsdbd.storage.wal.checkpoint import LOG_ID_FILE
 from dsdbd.storage.wal.format import HEADER_BYTES
 from dsdbd.storage.wal.log import log_files
 from dsdbd.system import durable_files
-from dsdbd.system.directories import refusal
+from dsdbd.system.directories import is_locked, lock_until_exit, refusal
+from dsdbd.text.import_command import import_command
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -97,6 +99,30 @@ class DiskMarks:
             marks = {kind: seen[kind].mark for kind in held}
             of_influxdb = (self._meta_dir / "meta.db").exists()
             raise IdentityError(stranger(held, marks, str(self._meta_dir), of_influxdb=of_influxdb))
+
+    def foreign_directories(self, identity: Identity) -> list[str]:
+        """Return a message for each directory that holds points of another node. Changes nothing; raises StartError."""
+        seen = {kind: _look(kind, path) for kind, path in self._paths.items()}
+        return [
+            problem({kind: str(self._paths[kind])}, Situation.FOREIGN, one.mark, 0, identity.uuid)
+            for kind, one in seen.items()
+            if judge(kind, one, identity.cluster_id, identity.uuid, None, had_points=False) is Situation.FOREIGN
+        ]
+
+    def with_import_advice(self, message: str) -> str:
+        """Return the message of a refused start with the command that reads the points, if the directories hold any."""
+        if Kind.DATA not in self._paths or "dsdb import" in message:
+            return message
+        data, wal = self._paths[Kind.DATA], self._paths[Kind.WAL]
+        if Kind.DATA not in self._taken and is_locked(data):
+            return message
+        with contextlib.suppress(OSError):
+            if not _has_shards(data) and not _has_records(wal):
+                return message
+        return (
+            f"{message.rstrip('.')}. Keep this node's directories. Wherever you move them, their points can be copied "
+            f"into a running cluster (see docs/operations/recover-data.md): {import_command(data, wal)}"
+        )
 
     @property
     def has_old_metadata(self) -> bool:
@@ -179,6 +205,8 @@ class DiskMarks:
         if usable:
             self._mark(usable)
             self._taken.update(usable)
+            for kind in {Kind.DATA, Kind.WAL}.intersection(usable):
+                lock_until_exit(self._paths[kind])
 
     def _judge(
         self, seen: Mapping[Kind, DirectoryContent], record: Record, identity: Identity, *, had_points: bool

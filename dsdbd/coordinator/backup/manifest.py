@@ -107,6 +107,17 @@ class Contents(msgspec.Struct, frozen=True):
     databases: list[DatabaseEntry]
     users: list[UserEntry]
     shards: list[ShardEntry]
+    max_shard_id: int | None = None
+    """None in the response of a node up to version 0.2.0."""
+    skipped_shard_ids: list[tuple[int, int]] = []
+    """The ranges of IDs that `dsdbd recover` left out, each with an exclusive end."""
+    stored_names: dict[int, tuple[str, str]] = {}
+    """The database and retention policy names on disk, for the shards that UNDROP … AS has renamed."""
+
+    def never_knew(self, shard_id: int) -> bool:
+        """Return whether a shard is missing from the metadata for another reason than a drop."""
+        is_newer = self.max_shard_id is not None and shard_id > self.max_shard_id
+        return is_newer or any(first <= shard_id < end for first, end in self.skipped_shard_ids)
 
 
 class ListedFile(msgspec.Struct, frozen=True):
@@ -261,6 +272,9 @@ def describe(state: MetaState, scope: Scope, version: str, now_ns: int) -> Conte
         [_database(database, policy) for database in databases],
         [_user(user) for user in state.users.values()] if everything else [],
         shards,
+        state.max_shard_id,
+        [(recovery.first_shard, recovery.end_shard) for recovery in state.recoveries],
+        {place.shard.id: place.policy.stored_as for place in lookups.all_shards(state) if place.policy.stored_as},
     )
 
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from dsdb_cli.errors import ConnectionFailed
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.endpoint import Endpoint
+from dsdbd.cluster.disks.marks import DiskMarks
 from dsdbd.cluster.rpc.secret import FILE_NAME, is_on_loopback, read_secret
 from dsdbd.config import directories_of, readable_secret_warnings, split_address
 from dsdbd.diagnosis.doctor.address_checks import WILDCARDS, bind_addresses, name_findings, port_findings
@@ -20,7 +21,8 @@ from dsdbd.diagnosis.doctor.machine_checks import machine_findings
 from dsdbd.diagnosis.doctor.peer_checks import known_peers, peer_findings
 from dsdbd.diagnosis.machine_config import is_of_service, machine_config
 from dsdbd.diagnosis.processes import account_of, listening_sockets, node_process, visible_processes
-from dsdbd.errors import ConfigError, SecretError
+from dsdbd.errors import ConfigError, SecretError, StartError
+from dsdbd.meta.identity import load_identity
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -65,6 +67,7 @@ def _findings(config: Config) -> Iterator[Finding]:
     for subject, findings in (
         ("configuration", _settings(config, peers)),
         ("directories", directory_findings(directories, config.data.reserve_bytes, account)),
+        ("stored points", _stored_points(config)),
         ("ports", port_findings(bind_addresses(config), sockets, processes, node, answers=answers)),
         ("names", name_findings(config, peers)),
         ("machine", machine_findings(config, None if node is None else node.pid)),
@@ -75,6 +78,22 @@ def _findings(config: Config) -> Iterator[Finding]:
         except OSError as error:
             measured = f"not all measured: {error.filename or ''} {error.strerror}"
             yield Finding(Urgency.WARN, subject, measured, "all", "run dsdb doctor as root to see more")
+
+
+def _stored_points(config: Config) -> Iterator[Finding]:
+    """Yield a finding for directories with points that this node would reject."""
+    marks = DiskMarks(config, frozenset())
+    try:
+        identity = load_identity(config.meta.dir)
+        if identity is None:
+            marks.refuse_strangers()
+        problems = [] if identity is None else marks.foreign_directories(identity)
+    except StartError as error:
+        if isinstance(error.__cause__, OSError):
+            return  # The check of the directories reports it.
+        problems = [marks.with_import_advice(error.message)]
+    for problem in problems:
+        yield Finding(Urgency.FAIL, "stored points", "not usable by this node", "this node's own directories", problem)
 
 
 def _settings(config: Config, peers: list[str]) -> Iterator[Finding]:

@@ -147,6 +147,14 @@ def _read_one(data: memoryview, at: int) -> tuple[Record | None, int | None]:
         return None, end
 
 
+def read_record(data: bytes) -> Record:
+    """Return the record at the start of ``data``. Raises CorruptData."""
+    record, _ = _read_one(memoryview(data), 0)
+    if record is None:
+        raise CorruptData("checksum mismatch in a WAL record")
+    return record
+
+
 def decode_body(body: memoryview) -> Record:
     """Decode a body whose checksum is right; raises CorruptData for a record that this version does not know."""
     marker, kind, shard_id, database_bytes, policy_bytes = _BODY.unpack_from(body, 0)

@@ -99,6 +99,6 @@ def test_directories_that_are_alike_share_a_sentence() -> None:
 def test_a_node_without_an_identity_is_told_whose_points_it_would_begin_beside() -> None:
     said = stranger({Kind.DATA: "/d", Kind.HH: "/h"}, {Kind.DATA: None, Kind.HH: mark()}, "/m")
     assert "[data] dir /d and [hinted-handoff] dir /h hold points" in said
-    assert f"node {NODE} of cluster {CLUSTER}" in said and "move these directories to another place" in said
+    assert f"node {NODE} of cluster {CLUSTER}" in said and "directories to another place" in said
     assert "another node" in stranger({Kind.DATA: "/d"}, {Kind.DATA: None}, "/m")
     assert "/d holds the files of InfluxDB" in stranger({Kind.DATA: "/d"}, {Kind.DATA: None}, "/m", of_influxdb=True)

@@ -1,0 +1,12 @@
+"""`dsdb import DIR` for the directories of a DSDB node: reads them offline and writes the rows into a cluster.
+
+- ``directories`` finds the data directory, the WAL and the metadata that belong together.
+- ``wal_index`` finds the WAL records of each shard without changing the WAL.
+- ``shard_reader`` opens one shard at a time with the storage engine, on links in a temporary directory.
+- ``survey`` reads every shard once before anything is written: names, field types, timestamps and corrupt files.
+- ``target`` decides which databases, retention policies and field keys the rows get in the cluster.
+- ``importer`` sends the rows to the endpoints of `dsdb restore`.
+
+Rows keep their versions, so newer values and tombstones in the cluster win, and a second run changes nothing.
+Tombstones are applied while reading and are never sent: in the cluster they could hide points of another origin.
+"""

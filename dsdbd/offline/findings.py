@@ -1,0 +1,34 @@
+"""Messages of an import, and the count of problems that determines its exit status."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+
+class Findings:
+    """Prints each distinct message once. ``problems`` counts the messages about data that was not imported."""
+
+    def __init__(self, show: Callable[[str], None]) -> None:
+        self._show = show
+        self._shown: set[str] = set()
+        self.problems = 0
+
+    def note(self, message: str) -> None:
+        """Print a message that does not affect the exit status."""
+        if message not in self._shown:
+            self._shown.add(message)
+            self._show(message)
+
+    def problem(self, message: str) -> None:
+        """Report data that was not read or not stored."""
+        line = f"error: {message}"
+        self.problems += line not in self._shown
+        self.note(line)
+
+    def unreadable(self, path: object, error: OSError) -> None:
+        """Report a file or directory that the operating system cannot read."""
+        advice = "; run the command with sudo" if isinstance(error, PermissionError) else ""
+        self.problem(f"{path} was not read: {error.strerror or error}{advice}")

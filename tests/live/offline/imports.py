@@ -1,0 +1,54 @@
+"""Runs `dsdb import` for the directories of nodes, and reads what a node holds."""
+
+from __future__ import annotations
+
+import contextlib
+import io
+from typing import TYPE_CHECKING, Any
+
+from dsdbd.meta.identity import FORMAT, load_identity
+from dsdbd.offline import program
+from tests.live.daemons import wait_until
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from tests.live.daemons import Daemon
+
+
+def run_import(target: Daemon | None, *words: str | Path, code: int = 0) -> str:
+    """Run an import in this process, or a dry run without a target. Check the exit status and return the output."""
+    output = io.StringIO()
+    server = ["-dry-run"] if target is None else ["-host", target.address]
+    with contextlib.redirect_stderr(output):
+        status = program.run([*server, *map(str, words)], {})
+    assert status == code, output.getvalue()
+    return output.getvalue()
+
+
+def wait_for_newest_format(node: Daemon) -> None:
+    """Wait until a new node writes shared segments, which it does once its cluster has raised the feature level."""
+    wait_until(lambda: getattr(load_identity(node.root / "meta"), "format", 0) == FORMAT, "the newest file format")
+
+
+def write(node: Daemon, lines: str, db: str = "d", **params: str) -> None:
+    answer = node.write(lines, db=db, **params)
+    assert answer.status == 204, answer.body
+
+
+def points(node: Daemon, database: str = "d", policy: str = "autogen") -> dict[tuple[Any, ...], Any]:
+    """Return every value of a retention policy by measurement, tags, timestamp and field."""
+    (result,) = node.query(f'SELECT * FROM "{policy}"./.*/ GROUP BY *', db=database, epoch="ns")["results"]
+    assert "error" not in result, result
+    return {
+        (series["name"], *sorted(tag for tag in series.get("tags", {}).items() if tag[1]), row[0], field): value
+        for series in result.get("series", ())
+        for row in series["values"]
+        for field, value in zip(series["columns"][1:], row[1:], strict=True)
+        if value is not None
+    }
+
+
+def file_contents(root: Path) -> dict[Path, tuple[int, bytes]]:
+    """Return the modification time and the content of everything below a directory."""
+    return {path: (path.stat().st_mtime_ns, path.read_bytes() if path.is_file() else b"") for path in root.rglob("*")}

@@ -1,0 +1,209 @@
+"""`dsdb import` of a node's directories, compared with what the node itself returned."""
+
+from __future__ import annotations
+
+import random
+import shutil
+import subprocess
+import sys
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+
+from dsdbd import limits
+from tests.live.daemons import Cluster, wait_until
+from tests.live.offline.imports import file_contents, points, run_import, wait_for_newest_format, write
+from tests.live.released import RELEASES, released_environ
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tests.live.daemons import Daemon
+
+DAY_NS = 86_400 * 10**9
+MEASUREMENTS = {"cpu": "cpu", "corrupt": "corrupt", "../ü x.tmp": r"../ü\ x.tmp", "l" * 200: "l" * 200}
+"""Names, and how line protocol writes them."""
+
+
+@pytest.fixture(scope="module")
+def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
+    cluster = Cluster(tmp_path_factory.mktemp("target"))
+    yield cluster.add().start()
+    cluster.close()
+
+
+@pytest.fixture
+def target(running: Daemon) -> Daemon:
+    """A node of another cluster, without databases."""
+    for (name,) in running.rows("SHOW DATABASES"):
+        running.rows(f'DROP DATABASE "{name}" NOW')
+    return running
+
+
+def _change_randomly(node: Daemon, rng: random.Random, steps: int) -> None:
+    for _ in range(steps):
+        name, choice = rng.choice(list(MEASUREMENTS)), rng.random()
+        if choice < 0.7:
+            lines = []
+            for _ in range(rng.randint(1, 40)):
+                fields = [f"f={rng.random()}", f"i={rng.getrandbits(62)}i", f's="a \\" {rng.random()}"', "b=true"]
+                values = ",".join(rng.sample(fields, rng.randint(1, 4)))
+                lines.append(
+                    f"{MEASUREMENTS[name]},h=h\\,{rng.randrange(4)} {values} {rng.randint(-5, 9) * DAY_NS + 1}"
+                )
+            write(node, "\n".join(lines))
+        elif choice < 0.85:
+            start_ns = rng.randint(-5, 9) * DAY_NS
+            node.rows(f'DELETE FROM "{name}" WHERE time >= {start_ns} AND time < {start_ns + 3 * DAY_NS}', db="d")
+        elif choice < 0.96:
+            node.rows(f"DROP SERIES FROM \"{name}\" WHERE h = 'h,{rng.randrange(4)}'", db="d")
+        else:
+            node.rows(f'DROP MEASUREMENT "{name}"', db="d")
+
+
+@pytest.mark.parametrize(("seed", "release"), [(1, ""), *enumerate(RELEASES, 2)])
+def test_import_equals_the_killed_node(cluster: Cluster, target: Daemon, seed: int, release: str) -> None:
+    rng = random.Random(seed)
+    environ = released_environ(cluster.root / "release", release) if release else {}
+    node = cluster.add(environ=environ).start()
+    node.rows("CREATE DATABASE d")
+    write(node, "\n".join(f"large,h=h{row % 7} v={row} {row}" for row in range(20_000)))
+    _change_randomly(node, rng, 30)
+    if release != "0.1.0":
+        wait_for_newest_format(node)
+    node.stop()
+    assert list(node.root.glob("data/d/autogen/*/*/*.parquet"))
+    node.start()
+    node.rows("DELETE FROM large WHERE time >= 10 AND time < 19990", db="d")
+    _change_randomly(node, rng, 30)
+    write(node, f"only_in_wal v=1 {100 * DAY_NS}")
+    expected = points(node)
+    node.kill()
+    with max(node.root.glob("wal/*.wal")).open("ab") as wal:
+        wal.write(b"\x80\x00\x00\x00torn record")
+    if seed % 2:
+        shutil.rmtree(node.root / "meta")
+    files = file_contents(node.root)
+
+    output = run_import(target, node.root if seed % 2 else node.root / "data")
+
+    assert "incomplete record" in output
+    assert points(target) == expected
+    assert "Total: 0 rows added" in run_import(target, node.root)
+    assert file_contents(node.root) == files
+
+
+def test_metadata_supplies_names_durations_and_drops(cluster: Cluster, target: Daemon) -> None:
+    node = cluster.add().start()
+    now_ns = time.time_ns()
+    node.rows('CREATE DATABASE d WITH DURATION 30d NAME "a month"; CREATE DATABASE gone; CREATE DATABASE old')
+    write(node, f"m v=1 {now_ns}")
+    write(node, "m v=2 1", "gone")
+    write(node, "m v=3 1", "old")
+    node.rows("ALTER MEASUREMENT m RENAME TO renamed", db="d")
+    node.rows("DROP DATABASE gone; DROP DATABASE old; UNDROP DATABASE old AS new")
+    node.stop()
+
+    assert "it was dropped" in run_import(target, node.root)
+    assert target.rows("SHOW DATABASES") == [["d"], ["new"]]
+    assert [(row[0], row[1], row[4]) for row in target.rows("SHOW RETENTION POLICIES ON d")] == [
+        ("a month", "720h0m0s", True)
+    ]
+    assert points(target, "d", "a month") == {("renamed", now_ns, "v"): 1}
+    assert points(target, "new") == {("m", 1, "v"): 3}
+
+    target.rows("DROP DATABASE d NOW")
+    output = run_import(target, node.root, "-meta-dir", "none")
+    assert "d.a month with duration INF. The original duration is unknown" in output
+    assert target.rows("SELECT v FROM renamed", db="d", epoch="ns") == [[now_ns, 1]]
+    assert points(target, "gone") == {("m", 1, "v"): 2}
+
+
+def test_field_types_expiry_and_selection(cluster: Cluster, target: Daemon) -> None:
+    node = cluster.add().start()
+    node.rows("CREATE DATABASE d")
+    write(node, "m v=0.5 1")
+    write(node, f"m v=2i {30 * DAY_NS}\nm v=3i {30 * DAY_NS + 1}")
+    node.stop()
+
+    # The cluster has seen the two types of the field in the opposite order, and has a newer value.
+    target.rows("CREATE DATABASE d")
+    write(target, f"m v=9i {30 * DAY_NS}")
+    run_import(target, node.root)
+    assert [row[1] for row in target.rows("SELECT v FROM m", db="d")] == [0.5, 9, 3]
+
+    target.rows("CREATE DATABASE strings; CREATE DATABASE brief WITH DURATION 1d NAME autogen")
+    write(target, 'm v="text" 1', "strings")
+    assert "Nothing was imported" in run_import(target, node.root, "-database", "d", "-newdb", "strings", code=1)
+    assert points(target, "strings") == {("m", 1, "v"): "text"}
+    output = run_import(target, node.root, "-database", "d", "-newdb", "brief", code=1)
+    assert "were not stored: points beyond retention policy" in output
+
+    run_import(target, node.root, "-database", "d", "-newdb", "late", "-since", "1970-01-20", "-pps", "1000")
+    write(target, f"m v=7i {30 * DAY_NS}", "late")
+    assert [row[1] for row in target.rows("SELECT v FROM m", db="late")] == [7, 3]
+    assert "in the directory: d.autogen" in run_import(target, node.root, "-database", "typo", code=1)
+
+
+def test_older_copy_does_not_undo_later_changes(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    node = cluster.add().start()
+    node.rows("CREATE DATABASE d; CREATE DATABASE e")
+    write(node, "m v=1 1\nm v=2 2\nm v=3 3")
+    write(node, "m v=1 1", "e")
+    node.stop()
+    aside = node.root / "data/.set-aside/20260101T000000Z/data"
+    for database in ("d", "e"):
+        shutil.copytree(node.root / "data" / database, aside / database)
+    # The node loses the shard of d, so that it lacks the third point without a tombstone.
+    shutil.rmtree(node.root / "data/d")
+    node.start()
+    write(node, "m v=10 1")
+    node.rows("DELETE FROM m WHERE time = 2; DROP DATABASE e", db="d")
+    assert "in use by a running daemon" in run_import(node, node.root / "data", code=1)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(limits, "LATE_BATCH_NS", 0)
+        output = run_import(node, aside.parents[1], code=1)
+    assert "lacks 1 of its 3 rows" in output
+    assert "this cluster has dropped it" in output
+    assert points(node) == {("m", 1, "v"): 10}
+    assert node.rows("SHOW DATABASES") == [["d"]]
+
+    output = run_import(node, aside.parents[1], "-force")
+    assert "2 rows added, 1 already in the cluster with the same or newer values, 1 not added" in output
+    assert points(node) == {("m", 1, "v"): 10, ("m", 3, "v"): 3}
+    assert points(node, "e") == {("m", 1, "v"): 1}
+
+
+def test_delete_of_one_replica_applies_to_all(cluster: Cluster, target: Daemon) -> None:
+    first, second, third = cluster.grow(3)
+    first.rows("CREATE DATABASE d WITH REPLICATION 3 NAME autogen")
+    write(first, "m v=1 1\nm v=2 2\nm v=3 3", consistency="all")
+    third.kill()
+    wait_until(lambda: "error" not in first.query("DELETE FROM m WHERE time = 2", db="d")["results"][0], "a delete")
+    write(first, "m v=30 3", consistency="quorum")
+    first.kill()
+    second.kill()
+
+    run_import(target, third.root, first.root)
+    assert points(target) == {("m", 1, "v"): 1, ("m", 3, "v"): 30}
+    assert "import all replicas with one command" in run_import(target, third.root)
+
+
+def test_shell_runs_the_import(cluster: Cluster, target: Daemon) -> None:
+    node = cluster.add().start()
+    node.rows("CREATE DATABASE d")
+    write(node, "m v=1 1")
+    node.kill()
+    shutil.rmtree(node.root / "meta")
+    node.start(wait=False)
+    assert node.wait_exit() == 12
+    assert f"sudo dsdb import {node.root}/data" in node.log
+
+    command = [Path(sys.executable).with_name("dsdb"), "import", node.root / "data", "-host", target.address]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+
+    assert done.returncode == 0, done.stderr
+    assert points(target) == {("m", 1, "v"): 1}
