@@ -4,7 +4,7 @@
 Parser, environment names, `dsdbd config`, docs/reference/config.md and etc/dsdb.conf.example all come from it.
 ``toml_file`` reads the file, ``sources`` environment and flags, each with its own checks; ``cluster_file`` the file for
 all machines. ``load`` merges them, applies the ``rules`` between settings and reports all mistakes in one error.
-``reload`` says what a running daemon takes over.
+``ineffective`` finds the settings that another setting disables. ``reload`` says what a running daemon takes over.
 
 To add a setting, add its line to ``schema/sections.py`` and run ``python -m dsdbd.config.docs --write``. A setting that
 loses its effect moves to ``schema/removed.py``, so that old files still load.

@@ -30,8 +30,7 @@ def advertised_host(config: Config, bind_address: str, os_hostname: str, resolve
     In order: a host in ``bind_address`` itself, ``-hostname`` or the top level hostname, ``[meta] hostname`` unless it
     is localhost, the operating system's host name if it resolves to an address that is not loopback, localhost.
     """
-    bound, _ = split_address(bind_address)
-    if bound and not _is_wildcard(bound):
+    if bound := bound_host(bind_address):
         return AdvertisedHost(bound, "bind-address")
     if config.hostname:
         given_by_flag = config.origins.get("hostname", "").startswith("flag ")
@@ -51,6 +50,12 @@ def advertised_host(config: Config, bind_address: str, os_hostname: str, resolve
 def advertised_address(host: str, bind_address: str) -> str:
     """``host`` with the port of ``bind_address``."""
     return join_address(host, split_address(bind_address)[1])
+
+
+def bound_host(bind_address: str) -> str:
+    """Return the host in an address, or an empty string if the address covers every interface."""
+    host, _ = split_address(bind_address)
+    return "" if _is_wildcard(host) else host
 
 
 def _is_wildcard(host: str) -> bool:

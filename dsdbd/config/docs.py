@@ -73,6 +73,17 @@ In a path, `~` is the home directory, and `$NAME` or `${NAME}` the value of that
 not set, except where the table says that it switches the listener off. An empty directory is a mistake if its service
 is enabled.
 
+## Settings without effect
+
+At startup the daemon logs `setting has no effect`, with the origin and the reason, for each of these settings:
+
+- A setting of InfluxDB or of an earlier version that DSDB does not implement.
+- A setting that differs from its default but is disabled by another setting. Examples are `https-certificate` without
+  `https-enabled`, the settings of a listener that is not enabled, and `[backup] keep` without `destination`.
+- A line in `dsdb.conf` that the cluster file overrides.
+
+The unchanged lines of a file that `dsdbd config` generated are not reported.
+
 ## influxdb.conf
 
 The daemon starts with an `influxdb.conf` of InfluxDB 0.9 to 1.12. `[coordinator]` is `[cluster]` here. Each setting

@@ -14,7 +14,9 @@ from msgspec.structs import replace
 
 from dsdbd.config import rules
 from dsdbd.config.cluster_file.own_machine import own_part
+from dsdbd.config.cluster_file.precedence import drop_defaults
 from dsdbd.config.cluster_file.reader import MachinesFile, read_machines
+from dsdbd.config.ineffective import ineffective_settings
 from dsdbd.config.line_numbers import KeyPath
 from dsdbd.config.schema import setting as settings
 from dsdbd.config.schema.sections import Config, ConfigWarning
@@ -76,7 +78,8 @@ def load_config(
     """
     overrides = overrides or Flags()
     path = config_path(path, environ)
-    file = read_toml(_read_text(path), str(path)) if path is not None else Source()
+    text = "" if path is None else _read_text(path)
+    file = read_toml(text, str(path))
     cluster = Path(overrides.cluster) if overrides.cluster else None
     machines = read_machines(_read_text(cluster, _NO_CLUSTER_FILE), str(cluster)) if cluster is not None else None
     further = {} if machines is None else machines.source.entries
@@ -89,6 +92,7 @@ def load_config(
     shared = None
     if machines is not None and cluster is not None:
         source, shared = own_part(machines, cluster, sources)
+        drop_defaults(file, text, source)
         sources.insert(0, source)
     return replace(_Builder(sources, environ, base).build(entries), source=path, cluster_file=shared)
 
@@ -178,7 +182,7 @@ class _Builder:
         if self._problems:
             ordered = sorted(self._problems, key=lambda problem: (problem.rank, problem.line))
             raise ConfigError("\n".join(dict.fromkeys(problem.text for problem in ordered)))
-        return replace(config, warnings=tuple(self._warnings))
+        return replace(config, warnings=(*self._warnings, *ineffective_settings(config, self._given)))
 
     def _share_bind_address(self) -> None:
         """The bind-address of the top level and the one of [meta] are one setting; the later source gives it.

@@ -8,6 +8,7 @@ from typing import Any
 
 import msgspec
 
+from dsdbd.config.generated_file import HEADER, PACKAGE_MARK
 from dsdbd.config.schema import setting as settings
 from dsdbd.config.schema.sections import Config
 from dsdbd.config.schema.setting import Kind, Setting, Value
@@ -16,8 +17,8 @@ from dsdbd.config.sources import SECRET_KEY, origin_name
 from dsdbd.text.redaction import REDACTED, redact
 
 _WIDTH = 100
-_HEADER = """\
-# Configuration of the DSDB daemon. The values below are in force; a line that is removed takes its default.
+_HEADER = f"""\
+{HEADER} The values below are in force; a line that is removed takes its default.
 # Durations are written "500ms", "10s", "1m30s", "168h", "7d"; sizes are bytes, or "64k", "25m", "1g".
 # An address is "host:port", ":port" for every interface, or "[::1]:port".
 # Every setting can also be given as an environment variable, e.g. DSDB_META_DIR for dir in [meta].
@@ -27,14 +28,14 @@ _HEADER = """\
 def render_config(config: Config, *, secrets: bool = True) -> str:
     """The text of a file that gives exactly ``config``; without ``secrets`` they are replaced, to show it to others."""
     empty = [section for section in SECTIONS.values() if section.is_array and not getattr(config, section.attribute)]
-    parts = [_HEADER, _table(SECTIONS[TOP], config, secrets)]
+    parts = [_HEADER, _table(SECTIONS[TOP], config, config, secrets)]
     # An array without entries has no header to stand under, and must come before the first section.
     parts += [f"{section.name} = []\n" for section in empty]
     for section in SECTIONS.values():
         if section.is_array:
-            parts += [_titled(section, entry, secrets) for entry in getattr(config, section.attribute)]
+            parts += [_titled(section, entry, config, secrets) for entry in getattr(config, section.attribute)]
         elif section.name:
-            parts.append(_titled(section, getattr(config, section.attribute), secrets))
+            parts.append(_titled(section, getattr(config, section.attribute), config, secrets))
     return "\n".join(parts)
 
 
@@ -74,15 +75,17 @@ def changed_settings(config: Config) -> str:
     return "".join(lines)
 
 
-def _titled(section: Section, values: object, secrets: bool) -> str:
-    return f"{_comment(section.help)}{section.title}\n{_table(section, values, secrets)}"
+def _titled(section: Section, values: object, config: Config, secrets: bool) -> str:
+    return f"{_comment(section.help)}{section.title}\n{_table(section, values, config, secrets)}"
 
 
-def _table(section: Section, values: Any, secrets: bool) -> str:
+def _table(section: Section, values: Any, config: Config, secrets: bool) -> str:
     lines = []
     for key, setting in section.settings.items():
         value = getattr(values, setting.attribute)
         text = settings.value_to_toml(setting, value) if secrets else shown(setting, value)
+        if setting.packaged and value == setting.packaged and f"{section.name}.{key}" not in config.origins:
+            text += f"  {PACKAGE_MARK}"
         lines.append(f"{_comment(help_line(setting))}{key} = {text}\n")
     return "".join(lines)
 

@@ -35,6 +35,7 @@ SECRET_KEY = re.compile(r"secret|pass|pwd|token|credential|(?:^|[-_])(?:pw|key|p
 
 OTHER_VARIABLES = frozenset({"CONFIG_PATH", "LOG_FORMAT", "OPTS", "USERNAME", "PASSWORD", "DEFAULTS", "URL"})
 """Variables with the prefixes of settings that the daemon reads elsewhere, or the shell, or the Python client."""
+_ONLY_WITH_OWN_PREFIX = frozenset({"LOG_FORMAT", "OPTS", "DEFAULTS"})
 
 
 class GivenValue(msgspec.Struct, frozen=True):
@@ -43,6 +44,7 @@ class GivenValue(msgspec.Struct, frozen=True):
     value: Value
     origin: str
     rank: int
+    line: int = 0
 
 
 class Problem(msgspec.Struct, frozen=True):
@@ -74,12 +76,16 @@ class Source(msgspec.Struct):
             return
         # An empty text without a meaning of its own is "not set"; an empty directory is judged by the rules.
         if value is not None or setting.kind is Kind.PATH:
-            self.given[key_path] = GivenValue(value, origin, rank)
+            self.given[key_path] = GivenValue(value, origin, rank, line)
 
     def ignore(self, name: str, origin: str, reason: str) -> None:
         """Warn of a setting that has no effect."""
-        values = {"setting": name, "origin": origin, "reason": reason}
-        self.warnings.append(ConfigWarning("setting has no effect", values))
+        self.warnings.append(no_effect(name, origin, reason))
+
+
+def no_effect(name: str, origin: str, reason: str) -> ConfigWarning:
+    """Return the warning about a setting that has no effect."""
+    return ConfigWarning("setting has no effect", {"setting": name, "origin": origin, "reason": reason})
 
 
 def key_name(key_path: KeyPath) -> str:
@@ -125,14 +131,20 @@ def read_environment(environ: Mapping[str, str], entries: Mapping[str, int]) -> 
         for name in sorted(environ, key=lambda name: (re.search(r"_\d+_", name) is not None, name)):
             upper, text = name.upper().replace("-", "_"), environ[name]
             suffix = upper.removeprefix(prefix)
+            origin = f"environment variable {name}"
+            if text and prefix != "DSDB_" and suffix != upper and suffix in _ONLY_WITH_OWN_PREFIX:
+                source.ignore(name, origin, f"the variable is called DSDB_{suffix}")
             if suffix == upper or not text or suffix in OTHER_VARIABLES or (name != upper and suffix not in known):
                 continue
-            origin = f"environment variable {name}"
-            if reason := _reason_without_effect(suffix):
+            if removed := _KEYS_WITHOUT_EFFECT.get(re.sub(r"_\d+_", "_", suffix, count=1)):
+                source.ignore(removed[0], origin, removed[1])
+            elif reason := _reason_without_effect(suffix):
                 source.ignore(name, origin, reason)
             elif suffix not in known or name != upper:
                 source.warnings.append(_unknown_variable(name, prefix, suffix, known))
-            elif suffix != "ADMIN_PORT" or f"{prefix}ADMIN_BIND_ADDRESS" not in environ:
+            elif suffix == "ADMIN_PORT" and environ.get(f"{prefix}ADMIN_BIND_ADDRESS"):
+                source.ignore(name, origin, f"{prefix}ADMIN_BIND_ADDRESS takes precedence")
+            else:
                 for key_path, setting in known[suffix]:
                     source.failed.discard(key_path)
                     source.put(key_path, setting, text, origin=origin, line=0, rank=rank)
@@ -157,14 +169,16 @@ def _reason_without_effect(suffix: str) -> str:
     if suffix in VARIABLES_OF_THE_IMAGE:
         return "only the container image of InfluxDB reads it; use CREATE DATABASE and CREATE USER"
     sections = (reason for name, reason in SECTIONS_WITHOUT_EFFECT.items() if suffix.startswith(f"{name.upper()}_"))
-    return next(sections, "") or _KEYS_WITHOUT_EFFECT.get(suffix, "")
+    return next(sections, "")
 
 
 _KEYS_WITHOUT_EFFECT = {
-    table.environment_suffix(section, key): reason
+    table.environment_suffix(title, key): (key_name((section, None, key)), reason)
     for section, reasons in WITHOUT_EFFECT.items()
+    for title in (section, *(old for old, new in RENAMED_SECTIONS.items() if new == section))
     for key, reason in reasons.items()
 }
+"""The name and the reason of each setting without effect, by the suffix of its variable."""
 
 
 def _unknown_variable(name: str, prefix: str, suffix: str, known: Collection[str]) -> ConfigWarning:

@@ -9,8 +9,9 @@ from typing import Any
 
 import tomli
 
+from dsdbd.config.generated_file import is_generated
 from dsdbd.config.line_numbers import KeyPath, locate_keys
-from dsdbd.config.schema.removed import RENAMED_SECTIONS, SECTIONS_WITHOUT_EFFECT
+from dsdbd.config.schema.removed import RELEASED_DEFAULTS, RENAMED_SECTIONS, SECTIONS_WITHOUT_EFFECT
 from dsdbd.config.schema.table import SECTIONS, TOP, Section
 from dsdbd.config.sources import RANK_FILE, SECRET_KEY, Problem, Source, key_name, nearest, shown_setting
 from dsdbd.text.typed_toml import meant_toml
@@ -24,8 +25,18 @@ def read_toml(text: str, name: str) -> Source:
     source, text = Source(), meant_toml(text)
     document = parse_toml(text, name, source, RANK_FILE)
     if document is not None:
-        read_settings(source, name, locate_keys(text), document, RANK_FILE)
+        read_settings(source, name, locate_keys(text), _without_released_defaults(document, text), RANK_FILE)
     return source
+
+
+def _without_released_defaults(document: dict[str, Any], text: str) -> dict[str, Any]:
+    """Remove the unchanged lines that an earlier version generated for settings that have since lost their effect."""
+    for (section, key), default in RELEASED_DEFAULTS.items() if is_generated(text) else ():
+        content = document.get(section) if section else document
+        for table in content if isinstance(content, list) else [content]:
+            if key in SECTIONS[section].without_effect and isinstance(table, dict) and table.get(key) == default:
+                del table[key]
+    return document
 
 
 def parse_toml(text: str, name: str, source: Source, rank: int) -> dict[str, Any] | None:
@@ -136,6 +147,8 @@ class _FileReader:
                 self._problem((section.name, index, key), f"{written}: stands twice; remove one of the two lines")
             else:
                 given[key] = raw
+        for key in older.keys() & given.keys():
+            self._ignore((section.name, index, key), f"{section.title} port", f"{key} takes precedence")
         for key, raw in (older | given).items():
             self._read_key((section.name, index, key), section, raw)
 

@@ -43,7 +43,11 @@ def notices(config: Config, state: MetaState) -> Iterator[str]:
     open_to_all = _beyond_loopback(("[http] bind-address", http.bind_address), *further.items())
     where = " and ".join(open_to_all.values())
     if where and is_open:
-        closed = " and ".join(f'{key} = "127.0.0.1:{split_address(one)[1]}"' for key, one in open_to_all.items())
+        # The package's own line, with 127.0.0.1, yields to a cluster file; a line with localhost never does.
+        host = "127.0.0.1" if config.cluster_file is None else "localhost"
+        closed = " and ".join(f'{key} = "{host}:{split_address(one)[1]}"' for key, one in open_to_all.items())
+        if config.cluster_file is not None:
+            closed += f" in {config.source or 'dsdb.conf'}, which overrides the cluster file"
         yield (
             f"the API at {where} is open: everybody who reaches it may read, write and drop everything. Create an "
             f"administrator and set [http] auth-enabled = true, or keep the API on this machine with {closed}"

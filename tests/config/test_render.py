@@ -116,7 +116,8 @@ def check_round_trip(config: Config, path: Path) -> None:
     path.write_text(printed, encoding="utf-8")
     again = load_config(path, {})
     assert corpus.settings_of(again) == corpus.settings_of(config)
-    assert again.warnings == ()
+    # A printed file keeps the settings that another setting disables.
+    assert {one.values["setting"] for one in again.warnings} <= {one.values.get("setting") for one in config.warnings}
     assert render_config(again) == printed
 
 

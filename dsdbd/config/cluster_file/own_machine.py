@@ -10,8 +10,7 @@ from dsdbd.config.cluster_file.machine import Machine
 from dsdbd.config.cluster_file.reader import MachinesFile
 from dsdbd.config.line_numbers import KeyPath
 from dsdbd.config.schema.sections import ClusterFile
-from dsdbd.config.schema.setting import parse_value
-from dsdbd.config.schema.table import SECTIONS, TOP
+from dsdbd.config.schema.table import TOP
 from dsdbd.config.sources import RANK_CLUSTER_FILE, Problem, Source
 from dsdbd.system.own_names import is_own_address, own_names
 
@@ -34,18 +33,8 @@ def own_part(machines: MachinesFile, path: Path, sources: Sequence[Source]) -> t
         machines.source.problems.append(Problem(RANK_CLUSTER_FILE, 0, f"{path}: {origin}{machine}"))
         return machines.source, None
     source = machines.source_of(machine)
-    _drop_defaults(sources[0], source)
     may_found = machine.founds or not any(one.founds for one in machines.machines)
     return source, ClusterFile(path, machine.name, machines.digest, machines.secret, may_found)
-
-
-def _drop_defaults(file: Source, cluster: Source) -> None:
-    """Have lines of dsdb.conf that say a default yield to the cluster file: a printed dsdb.conf has every setting."""
-    for key_path in cluster.given.keys() & file.given.keys():
-        setting = SECTIONS[key_path[0]].settings[key_path[2]]
-        defaults = (setting.default, setting.packaged or setting.default)
-        if file.given[key_path].value in [parse_value(setting, raw) for raw in defaults]:
-            del file.given[key_path]
 
 
 def find_machine(

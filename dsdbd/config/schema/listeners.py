@@ -22,8 +22,8 @@ from dsdbd.limits import MAX_WRITE_BODY_BYTES
 
 CONSISTENCY = ("any", "one", "quorum", "all")
 _API_ADDRESS = (
-    'Address of the API. Packages begin with this machine only; ":8088" or its name lets others in, who may read and '
-    "drop everything while auth-enabled is false."
+    'Address of the API. A new package installation listens on loopback only. With ":8088" or the host name, other '
+    "hosts can connect, and can read and drop everything while auth-enabled is false."
 )
 PEM = "PEM file with the certificate chain, and the private key where no key file is given."
 

@@ -67,6 +67,21 @@ WITHOUT_EFFECT: dict[str, dict[str, str]] = {
 }
 """The settings by section."""
 
+RELEASED_DEFAULTS: dict[tuple[str, str], bool | int | str] = {
+    ("", "reporting-disabled"): True,
+    ("meta", "logging-enabled"): True,
+    ("meta", "pprof-enabled"): False,
+    ("meta", "lease-duration"): "1m0s",
+    ("data", "wal-logging-enabled"): True,
+    ("data", "data-logging-enabled"): True,
+    ("data", "read-cache-size"): 268_435_456,
+    ("http", "write-tracing"): False,
+    ("http", "pprof-enabled"): False,
+    ("opentsdb", "log-point-errors"): True,
+    ("udp", "udp-payload-size"): 65_536,
+}
+"""Values that `dsdbd config` of version 0.1.0 printed and that are no longer defaults. They cause no warning."""
+
 SECTIONS_WITHOUT_EFFECT: dict[str, str] = {
     "enterprise": _NONE,
     "ifql": _FLUX,

@@ -95,7 +95,7 @@ class MetaConfig(msgspec.Struct, frozen=True, kw_only=True):
         duration("election-timeout", "1s", "Shortest wait without a leader before an election.", most="1m"),
     ]
     heartbeat_timeout_s: Annotated[
-        float, duration("heartbeat-timeout", "1s", "How long a follower waits for its leader.", most="1m")
+        float, duration("heartbeat-timeout", "1s", "Used as election-timeout if it is longer.", most="1m")
     ]
     leader_lease_timeout_s: Annotated[
         float,

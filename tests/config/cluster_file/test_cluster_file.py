@@ -8,6 +8,9 @@ import pytest
 from dsdbd.config import Config, Flags, load_config, render_config
 from dsdbd.config.cluster_file.machine import Machine, read_machine
 from dsdbd.config.cluster_file.own_machine import find_machine
+from dsdbd.config.generated_file import HEADER, PACKAGE_MARK
+from dsdbd.config.schema.setting import Kind
+from dsdbd.config.schema.table import SECTIONS
 from dsdbd.errors import ConfigError
 
 ROOT = Path(__file__).parents[3]
@@ -208,3 +211,49 @@ def test_a_machine_finds_itself_by_its_names_then_by_its_addresses() -> None:
     assert find(["box"], "10.0.0.3") is machines[2]
     assert str(find(["box"])).startswith("this machine, box, is none of its machines: influx")
     assert "is several of its machines: influx1, c;" in str(find(["box"], "10.0.0.1", "10.0.0.3"))
+
+
+RELEASED = f"""{HEADER}
+[meta]
+dir = "/var/lib/dsdb/meta"
+[http]
+# Address of the API. Packages begin with this machine only; ":8088" or its name lets others in, who
+# may read and drop everything while auth-enabled is false.
+bind-address = "127.0.0.1:8088"
+"""
+
+
+def load_with_conf(tmp_path: Path, text: str) -> Config:
+    (tmp_path / "cluster.toml").write_text("[machines.a]\nport = 9000\n[machines.b]\n")
+    (tmp_path / "dsdb.conf").write_text(text)
+    return load_config(tmp_path / "dsdb.conf", HOME, Flags(hostname="a", cluster=str(tmp_path / "cluster.toml")))
+
+
+def test_no_listener_loses_an_explicit_loopback_address(tmp_path: Path) -> None:
+    for section in SECTIONS.values():
+        for key, setting in section.settings.items():
+            if setting.kind is Kind.ADDRESS:
+                address = f"127.0.0.1{setting.default}"
+                config = load_with_conf(tmp_path, f'{section.title}\n{key} = "{address}"\n')
+                assert getattr(section.entries(config)[0][1], setting.attribute) == address
+
+
+def test_only_the_loopback_address_of_a_package_yields(tmp_path: Path) -> None:
+    packaged = render_config(load_config(None, {}, base="/var/lib/dsdb"))
+    config = load_with_conf(tmp_path, packaged)
+    assert (config.http.bind_address, config.warnings) == (":9000", ())
+    config = load_with_conf(tmp_path, RELEASED)
+    (warning,) = config.warnings
+    assert config.http.bind_address == ":9000" and "remove the comment above" in warning.values["reason"]
+    for explicit in (
+        packaged.replace(PACKAGE_MARK, ""),
+        RELEASED.replace("/var/lib/dsdb", "/home/u/.dsdb"),
+        "".join(line for line in RELEASED.splitlines(keepends=True) if not line.startswith("#")),
+    ):
+        config = load_with_conf(tmp_path, explicit)
+        assert (config.http.bind_address, config.warnings) == ("127.0.0.1:8088", ())
+
+
+def test_a_handwritten_default_that_yields_is_reported(tmp_path: Path) -> None:
+    (warning,) = load_with_conf(tmp_path, '[http]\nbind-address = ":8088"\n[data]\nenabled = true\n').warnings
+    assert warning.values["setting"] == "[http] bind-address" and '":9000"' in warning.values["reason"]

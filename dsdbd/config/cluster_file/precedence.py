@@ -1,0 +1,45 @@
+"""Decides which lines of dsdb.conf yield to the cluster file. Pure.
+
+A line that repeats a built-in default yields, because a generated file lists every default. A loopback address is
+never a built-in default, so it takes precedence, unless the package wrote it and not the operator.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from dsdbd.config import generated_file
+from dsdbd.config.schema.setting import parse_value, value_to_toml
+from dsdbd.config.schema.table import SECTIONS
+from dsdbd.config.sources import key_name
+
+if TYPE_CHECKING:
+    from dsdbd.config.sources import Source
+
+
+def drop_defaults(file: Source, text: str, cluster: Source) -> None:
+    """Remove the yielding settings from ``file``, whose content is ``text``. Warn if an operator may have meant one."""
+    for key_path, given in list(file.given.items()):
+        shared = cluster.given.get(key_path)
+        if shared is None:
+            continue
+        setting = SECTIONS[key_path[0]].settings[key_path[2]]
+        if given.value == parse_value(setting, setting.default):
+            reason = "" if generated_file.is_generated(text) else "it only repeats the default"
+        elif not setting.packaged or given.value != parse_value(setting, setting.packaged):
+            continue
+        elif generated_file.is_marked(text, given.line):
+            reason = ""
+        elif generated_file.is_from_released_package(text, given.line):
+            reason = (
+                "it is the package's default. To keep the API on this host, remove the comment above the line; to "
+                "accept the cluster file's address, remove the line"
+            )
+        else:
+            continue
+        del file.given[key_path]
+        if reason and shared.value != given.value:
+            used = f"{value_to_toml(setting, shared.value)} ({shared.origin})"
+            file.ignore(
+                key_name(key_path), given.origin, f"the cluster file overrides it with {used}, because {reason}"
+            )
