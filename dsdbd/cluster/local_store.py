@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from dsdbd.cluster.health import FAIL, NOTICE, WARN, Check
 from dsdbd.errors import Unavailable
 from dsdbd.meta.refusals import shard_list
+from dsdbd.storage.problems import Quarantined
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -70,5 +71,6 @@ class LocalStore:
         for problem in dict.fromkeys([*marks.unwritable.values(), *log, *self._node.disks.warnings()]):
             yield Check("disk", WARN, problem)
         for problem in [] if self.opened is None else self.opened.problems():
-            if problem not in log:
+            # Repair reports quarantined files, because it knows whether their rows are still missing.
+            if problem not in log and not isinstance(problem, Quarantined):
                 yield Check("storage", WARN, problem)

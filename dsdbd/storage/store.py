@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import threading
 import time
-from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from pathlib import Path
@@ -23,6 +22,7 @@ from dsdbd.storage.blocks.tombstone import Tombstone, encode_tombstones
 from dsdbd.storage.catalog.sample_values import number_ahead
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.path_names import escape_name
+from dsdbd.storage.problems import Problems, quarantined_in
 from dsdbd.storage.reading.measurement_cache import MeasurementCache
 from dsdbd.storage.recovery import replay_log
 from dsdbd.storage.segment.column_cache import ColumnCache
@@ -94,7 +94,7 @@ class Store:
         self.measurement_cache = MeasurementCache()
         # Freed with the last shard that uses them.
         self._catalogs: WeakValueDictionary[tuple[str, str], SeriesCatalog] = WeakValueDictionary()
-        self._problems: deque[str] = deque(maxlen=_MAX_PROBLEMS)
+        self._problems = Problems(_MAX_PROBLEMS)
         self._counts = {"writes": 0, "rows": 0, "overloaded": 0, "disk_full": 0}
         self._threads: list[threading.Thread] = []
         self._log = LogWriter(wal_dir, 0, settings.wal_segment_bytes)
@@ -149,6 +149,8 @@ class Store:
             raise StorageFailed(
                 f"storage cannot start: {error}; check the disk under {self._data_dir} and {self._wal_dir}"
             ) from error
+        for problem in quarantined_in(self._wal_dir):
+            self._report(problem)
         self._log.sequence = replayed.newest
         self._is_recovered = True
         self._commits.open()
@@ -416,12 +418,12 @@ class Store:
     # --- status
 
     def _report(self, problem: str) -> None:
-        self._problems.append(problem)
-        self._on_problem(problem)
+        if self._problems.add(problem):
+            self._on_problem(problem)
 
     def problems(self) -> list[str]:
         """Sentences for the operator: quarantined files, a full disk, a failed log."""
-        return [*self._problems, *self.log_problems(), *self._failures()]
+        return [*self._problems.current(), *self.log_problems(), *self._failures()]
 
     def log_problems(self) -> list[str]:
         """Why points cannot be stored now; empty when they can."""

@@ -317,6 +317,15 @@ def test_a_damaged_segment_is_quarantined_and_the_rest_served(tmp_path: Path, pl
     store.close()
     assert open_and_count(tmp_path) == 101
 
+    # The problem lasts as long as the quarantined file, not as long as the process.
+    store = open_store(tmp_path)
+    scan(store.shard(1))
+    (problem,) = store.problems()
+    assert str(victim.parent / "corrupt" / victim.name) in problem
+    (victim.parent / "corrupt").rename(tmp_path / "examined")
+    assert store.problems() == []
+    store.close()
+
 
 @pytest.mark.slow
 def test_damage_found_during_a_scan_fails_that_scan_only(tmp_path: Path) -> None:

@@ -20,9 +20,10 @@ from dsdbd.decoding import decode_json
 from dsdbd.errors import DiskFull, Overloaded
 from dsdbd.limits import MAX_HANDOFF_CORRUPT_BYTES
 from dsdbd.storage.bad_sectors import read_around_bad_sectors
+from dsdbd.storage.problems import CORRUPT_DIR
 from dsdbd.storage.settings import ShardKey
 from dsdbd.storage.wal.format import Damage, Record, RecordKind, encode_record, read_records
-from dsdbd.storage.wal.log import CORRUPT_DIR, LogWriter, Position, log_files
+from dsdbd.storage.wal.log import LogWriter, Position, log_files
 from dsdbd.system import durable_files
 from dsdbd.system.free_space import Disks
 

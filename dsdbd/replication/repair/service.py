@@ -24,6 +24,7 @@ from dsdbd.replication.repair.lost_hints import LostHints
 from dsdbd.replication.repair.messages import SUMMARIES_PATH, Range, SummariesAnswer, SummariesRequest, Summary
 from dsdbd.replication.repair.progress import RecentRepairs, RepairProgress
 from dsdbd.replication.repair.puller import Pulled, Puller
+from dsdbd.replication.repair.quarantine_check import QuarantineCheck
 from dsdbd.replication.repair.read_repair import ReadRepair
 from dsdbd.replication.repair.schedule import MAX_VERSION, ComparisonResult, RepairSchedule
 from dsdbd.replication.repair.stale_replicas import StaleReplicas, may_forget_tombstones
@@ -115,6 +116,7 @@ class AntiEntropy:
         fast, rated = (partial(self._pull, puller) for puller in (self.puller.for_reads(), self._rated_puller))
         self.crashed_coordinators = CrashedCoordinators(node, detector, clock, rated, self.suspect)
         self.read_repair = ReadRepair(node, self.counters, fast, rated)
+        node.health.register(QuarantineCheck(node, storage, self.is_clean))
         self._lost_hints = LostHints(node, detector, handoff, self.read_repair)
         if node.config.data.enabled:
             node.statistics.register("antiEntropy", self.counters)

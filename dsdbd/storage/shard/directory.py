@@ -22,6 +22,7 @@ from dsdbd.storage.blocks.value_table import ValueTable
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.measurement.column_names import name_columns, number_columns
 from dsdbd.storage.path_names import escape_name
+from dsdbd.storage.problems import CORRUPT_DIR, FileProblem, Quarantined, quarantined_in
 from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.segment.file_name import parse_segment_name, segment_name, superseded
 from dsdbd.storage.segment.format import FIRST_FORMAT, FORMAT, SegmentLayout
@@ -34,7 +35,6 @@ from dsdbd.system import durable_files
 from dsdbd.system.free_space import reserve_of, space_of
 
 _File = TypeVar("_File", Segment, SharedSegment)
-CORRUPT_DIR = "corrupt"
 SHARD_INFO_FILE = "shard.json"
 SHARED_DIR = escape_name("")
 """Directory of the shared segments: no measurement has an empty name. In lists of files that name stands for them."""
@@ -73,7 +73,8 @@ def find_shards(
             if key is None:
                 continue
             if key.shard_id in seen or directory_of(key) != directory:
-                report(f"shard directory {directory} says it is shard {key.shard_id} of {key.database!r}; ignored")
+                message = f"shard directory {directory} says it is shard {key.shard_id} of {key.database!r}; ignored"
+                report(FileProblem(message, directory))
                 continue
             seen.add(key.shard_id)
             yield key, directory
@@ -86,12 +87,13 @@ def _read_info(directory: Path, report: Callable[[str], None]) -> ShardKey | Non
     except FileNotFoundError:
         # A crash before the first segment: nothing but empty directories.
         if any(directory.rglob("*.parquet")):
-            report(f"shard directory {directory} lacks {SHARD_INFO_FILE}; its points are not served")
+            message = f"shard directory {directory} lacks {SHARD_INFO_FILE}; its points are not served"
+            report(FileProblem(message, directory))
         return None
     except (msgspec.MsgspecError, UnicodeDecodeError, OSError) as error:
         if isinstance(error, OSError) and not is_unreadable(error):
             raise
-        report(f"{path} cannot be read: {error}; the points in {directory} are not served")
+        report(FileProblem(f"{path} cannot be read: {error}; the points in {directory} are not served", directory))
         return None
     return ShardKey(info.database, info.policy, info.shard_id)
 
@@ -165,7 +167,9 @@ class ShardDirectory:
         """Open every segment; damaged files are quarantined. Raises OSError."""
         segments: list[Segment] = []
         for name in _subdirectories(self.path):
-            if name != SHARED_DIR and not name.endswith(durable_files.TEMPORARY_SUFFIX):
+            if name == CORRUPT_DIR:
+                self._report_quarantined(self.path)
+            elif name != SHARED_DIR and not name.endswith(durable_files.TEMPORARY_SUFFIX):
                 segments += self._load_files(self.path / name, self.open)
         return segments
 
@@ -190,6 +194,8 @@ class ShardDirectory:
         for path in paths:
             if path.name.endswith(durable_files.TEMPORARY_SUFFIX):
                 path.unlink(missing_ok=True)
+            elif path.name == CORRUPT_DIR:
+                self._report_quarantined(directory)
         files = {numbers: path for path in paths if (numbers := parse_segment_name(path.name)) is not None}
         if len(files) == 1 and open_alone is not None:
             open_file = open_alone
@@ -205,6 +211,11 @@ class ShardDirectory:
             segment.close()
             segment.path.unlink(missing_ok=True)
         return [segments[numbers] for numbers in sorted(segments)]
+
+    def _report_quarantined(self, directory: Path) -> None:
+        """Report files that were quarantined before this start; they are not new damage."""
+        for problem in quarantined_in(directory, self._key.shard_id):
+            self._resources.on_problem(problem)
 
     def file_sizes(self) -> list[int]:
         """Sizes of the segment files, none of which is opened. Raises OSError."""
@@ -296,10 +307,11 @@ class ShardDirectory:
             durable_files.make_dirs(kept.parent)
             path.rename(kept)
             durable_files.fsync_dir(path.parent)
-            self._report(
+            message = (
                 f"{error.message}; the file is kept as {kept}; repair brings back what other owners of shard "
                 f"{self._key.shard_id} hold of its rows"
             )
+            self._report(Quarantined(message, kept, self._key.shard_id))
         except OSError as failure:
             self._report(f"{error.message}; it could not be moved to {kept}: {failure}")
 

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from dsdbd.errors import DiskFull
 from dsdbd.storage.bad_sectors import read_around_bad_sectors
+from dsdbd.storage.problems import CORRUPT_DIR, Quarantined
 from dsdbd.storage.wal.format import (
     HEADER_BYTES,
     Damage,
@@ -30,7 +31,6 @@ from dsdbd.system import durable_files
 from dsdbd.system.free_space import FULL_ERRNOS, space_of
 
 _SUFFIX = ".wal"
-CORRUPT_DIR = "corrupt"
 
 
 _STALLED_S = 1.0
@@ -294,7 +294,8 @@ def _quarantine(
             f"not be set aside: {error}"
         )
         return
-    report(
+    message = (
         f"log file {path} is damaged at byte {offsets}: its {count} good records were kept, the damaged file is "
-        f"{kept}; other owners of the shards hold what is missing"
+        f"{kept}; repair restores the missing rows of shards that have other owners"
     )
+    report(Quarantined(message, kept))

@@ -56,5 +56,19 @@ def test_a_query_that_meets_a_damaged_file_is_answered_by_the_other_owner(tmp_pa
             assert len(values) == COUNT
         assert (path.parent / "corrupt" / path.name).exists()
         wait_until(lambda: are_equal(nodes, "d"), "repair has brought the rows back", 60, 0.1)
+        wait_until(lambda: nodes[0].get("/health").json["status"] == "pass", "the warning has cleared", 60, 0.1)
+        assert str(path.parent / "corrupt" / path.name) in str(nodes[0].get("/health").json["notices"])
+
+        # Without another owner the rows remain missing, so the warning lasts until the file is removed.
+        nodes[0].query("CREATE DATABASE single WITH REPLICATION 1")
+        assert nodes[0].write(lines, db="single").status == 204
+        path = wait_until(lambda: next(tmp_path.glob("*/data/single/**/*.parquet"), None), "a file", 60, 0.1)
+        owner = next(node for node in nodes if path.is_relative_to(node.root))
+        assert owner.stop() == 0
+        path.write_bytes(b"corrupt")
+        owner.start().query("SELECT v FROM m", db="single")
+        wait_until(lambda: "/single/" in str(owner.get("/health").json["checks"]), "the warning", 60, 0.1)
+        (path.parent / "corrupt" / path.name).unlink()
+        assert "/single/" not in str(owner.get("/health").json)
     finally:
         made.close()

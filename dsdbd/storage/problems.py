@@ -1,0 +1,79 @@
+"""The problems that a store reports. A problem about a file lasts as long as the file exists."""
+
+from __future__ import annotations
+
+import threading
+from typing import TYPE_CHECKING, Self
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+CORRUPT_DIR = "corrupt"
+
+
+class FileProblem(str):
+    """A message about the file or directory ``path``."""
+
+    path: Path
+
+    def __new__(cls, message: str, path: Path) -> Self:
+        """Attach the path to the message."""
+        problem = super().__new__(cls, message)
+        problem.path = path
+        return problem
+
+
+class Quarantined(FileProblem):
+    """A message about a file in ``corrupt/``. ``shard_id`` is None for a WAL file, which has rows of any shard."""
+
+    shard_id: int | None
+
+    def __new__(cls, message: str, path: Path, shard_id: int | None = None) -> Self:
+        """Attach the path and the shard to the message."""
+        problem = super().__new__(cls, message, path)
+        problem.shard_id = shard_id
+        return problem
+
+
+def quarantined_in(directory: Path, shard_id: int | None = None) -> Iterator[Quarantined]:
+    """Yield a problem for each file that was moved to ``corrupt/`` in the directory before this start."""
+    for path in sorted((directory / CORRUPT_DIR).glob("*")):
+        yield Quarantined(f"the corrupt file {path} was quarantined, and its rows are not served", path, shard_id)
+
+
+class Problems:
+    """The most recent problems of a store. Any thread may use it."""
+
+    def __init__(self, max_count: int) -> None:
+        self._max_count = max_count
+        self._lock = threading.Lock()
+        self._by_subject: dict[Path | str, str] = {}
+
+    def add(self, problem: str) -> bool:
+        """Record a problem, and return whether it is new."""
+        subject = problem.path if isinstance(problem, FileProblem) else problem
+        with self._lock:
+            if subject in self._by_subject:
+                return False
+            self._by_subject[subject] = problem
+            if len(self._by_subject) > self._max_count:
+                del self._by_subject[next(iter(self._by_subject))]
+            return True
+
+    def current(self) -> list[str]:
+        """Return the problems, and forget each problem whose file was removed."""
+        with self._lock:
+            problems = list(self._by_subject.values())
+        gone = [one for one in problems if isinstance(one, FileProblem) and not _may_exist(one.path)]
+        with self._lock:
+            for one in gone:
+                self._by_subject.pop(one.path, None)
+            return list(self._by_subject.values())
+
+
+def _may_exist(path: Path) -> bool:
+    try:
+        return path.exists()
+    except OSError:
+        return True
