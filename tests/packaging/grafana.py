@@ -17,7 +17,7 @@ Ask = Callable[[str], list[dict[str, Any]]] if TYPE_CHECKING else object
 """Sends a query, and returns the series of the answer."""
 _VARIABLE = re.compile(r"\$\{(\w+):(raw|regex)\}")
 _SPECIAL = re.compile(r"[\\^$*+?.()|\[\]{}/]")
-_HOURS = {"h": 1, "d": 24}
+_UNIT_MS = {"s": 1000, "h": 3_600_000, "d": 86_400_000}
 
 
 class Range(NamedTuple):
@@ -77,9 +77,9 @@ def queries(
     """The title of each panel with each of its queries and its alias; a repeated panel comes once for each value."""
     for panel in dashboard["panels"]:
         amount, unit = re.fullmatch(
-            r"(?:now-)?(\d+)([hd])", panel.get("timeFrom") or dashboard["time"]["from"]
+            r"(?:now-)?(\d+)([shd])", panel.get("timeFrom") or dashboard["time"]["from"]
         ).groups()  # type: ignore[union-attr]
-        shown = Range(end_ms - int(amount) * _HOURS[unit] * 3_600_000, end_ms, interval)
+        shown = Range(end_ms - int(amount) * _UNIT_MS[unit], end_ms, interval)
         repeated = panel.get("repeat")
         for scoped in [{repeated: [value]} for value in values[repeated]] if repeated else [{}]:
             for target in panel["targets"]:

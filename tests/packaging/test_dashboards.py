@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from dsdbd.config import load_config
 from tests.docs.readme import REPOSITORY
 from tests.live.daemons import Cluster, free_port, wait_until
 from tests.packaging import grafana
@@ -134,6 +135,36 @@ def test_every_query_finds_something(node: Daemon, path: Any) -> None:
         for tag in re.findall(r"\$tag_(\w+)", alias):
             assert all(series["tags"][tag] for series in found), (title, tag)
     assert empty == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["cluster", "node"])
+def test_no_panel_shows_a_value_for_a_time_without_metrics(node: Daemon, name: str) -> None:
+    """A range that ends in the future looks like an outage that has lasted since the last stored metrics."""
+    dashboard = grafana.load(REPOSITORY / "packaging" / "grafana" / f"{name}.json")
+    values = grafana.variables(dashboard, lambda query: series_of(node, query, ""))
+    for panel in dashboard["panels"]:
+        end_ms = int(time.time() * 1000) + 60_000
+        for title, query, _ in grafana.queries(dashboard | {"panels": [panel]}, values, end_ms, "1s"):
+            found = series_of(node, query, "")
+            if panel["type"] == "stat":
+                assert found == [], title
+                (mapping,) = panel["fieldConfig"]["defaults"]["mappings"]
+                assert mapping["options"]["result"]["color"] != "green"
+            else:
+                assert found and all(set(series["values"][-1][1:]) == {None} for series in found), title
+                assert "lastNotNull" not in panel["options"]["legend"]["calcs"]
+
+
+@pytest.mark.parametrize("name", ["cluster", "node"])
+def test_current_values_cover_three_store_intervals(name: str) -> None:
+    """A rate needs two samples, and the newest sample may not be stored yet."""
+    interval_s = load_config(None, {"HOME": "/"}).monitor.store_interval_s
+    for panel in grafana.load(REPOSITORY / "packaging" / "grafana" / f"{name}.json")["panels"]:
+        if panel["type"] == "stat":
+            assert int(panel["timeFrom"].removesuffix("s")) >= 3 * interval_s, panel["title"]
+        else:
+            assert int(panel["interval"].removesuffix("s")) >= interval_s, panel["title"]
 
 
 @pytest.mark.parametrize("path", DASHBOARDS, ids=lambda path: path.stem)

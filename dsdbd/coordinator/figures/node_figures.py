@@ -78,6 +78,7 @@ class NodeFigures:
             "isLeader": int(raft is not None and raft.status().role == "leader"),
             "metaNodes": len(state.meta_nodes),
             "metadataIndex": state.index,
+            "nodesDown": len(self._detector.down_reasons().keys() - self._node.paused_nodes().values()),
         }
 
     def _raft(self) -> Iterator[Figures]:
