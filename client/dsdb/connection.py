@@ -19,6 +19,10 @@ from dsdb.errors import ConnectionFailed
 CONNECT_TIMEOUT_S = 5.0
 _SMALL_BYTES = 1 << 20
 """An answer of known size up to this is read at once, so that its connection is free for the next request."""
+_WRONG_NAME, _WRONG_TIME = (62, 64), (9, 10)
+"""OpenSSL's verification codes: host name or IP address mismatch; not yet valid or expired."""
+_NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
+"""OpenSSL's reasons for a response that is not TLS."""
 
 
 class Request(NamedTuple):
@@ -178,9 +182,19 @@ class Connection:
 def reason_of(error: Exception) -> str:
     """What went wrong, in words."""
     if isinstance(error, ssl.SSLCertVerificationError):
-        return f"its certificate is not trusted ({error.verify_message}); tls= takes an ssl.SSLContext that trusts it"
+        if error.verify_code in _WRONG_NAME:
+            remedy = "connect with a host name that the certificate lists"
+        elif error.verify_code in _WRONG_TIME:
+            remedy = "check this host's clock, or renew the certificate"
+        else:
+            remedy = (
+                "set SSL_CERT_FILE to its authority's PEM file, or pass tls=ssl.create_default_context(cafile=FILE)"
+            )
+        return f"its certificate is not trusted ({error.verify_message}); {remedy}"
+    if isinstance(error, ssl.SSLError) and error.reason in _NOT_TLS:
+        return "it does not speak TLS: enable [http] https-enabled there, or use http:// to connect unencrypted"
     if isinstance(error, ssl.SSLError):
-        return "it does not speak TLS: leave out https://"
+        return f"the TLS connection failed ({error.reason or error})"
     if isinstance(error, TimeoutError):
         return "nothing came in time"
     if isinstance(error, socket.gaierror | UnicodeError):

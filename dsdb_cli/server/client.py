@@ -44,6 +44,12 @@ class Credentials:
         return {"Authorization": f"Basic {token}"}
 
 
+_WRONG_NAME, _WRONG_TIME = (62, 64), (9, 10)
+"""OpenSSL's verification codes: host name or IP address mismatch; not yet valid or expired."""
+_NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
+"""OpenSSL's reasons for a response that is not TLS."""
+
+
 class Client:
     """The API of one server.
 
@@ -298,17 +304,28 @@ def _seconds(text: str | None) -> float | None:
 
 
 def _connection_failed(endpoint: Endpoint, error: Exception) -> ConnectionFailed:
-    return ConnectionFailed(
-        f"Failed to connect to {endpoint.url}: {_reason(error)}\n"
-        "Please check your connection settings and ensure 'dsdbd' is running."
-    )
+    return ConnectionFailed(f"Failed to connect to {endpoint.url}: {_reason(error)}\n{_remedy(error)}")
+
+
+def _remedy(error: Exception) -> str:
+    """Return the advice for a failed connection; the safe remedy comes first."""
+    if not isinstance(error, ssl.SSLCertVerificationError):
+        return "Please check your connection settings and ensure 'dsdbd' is running."
+    if error.verify_code in _WRONG_NAME:
+        remedy = "Connect with -host and a name that the certificate lists."
+    elif error.verify_code in _WRONG_TIME:
+        remedy = "Check this host's clock. If it is correct, renew the certificate and run: sudo systemctl reload dsdb"
+    else:
+        remedy = "Set SSL_CERT_FILE to the PEM file of the authority that signed it, or of a self-signed certificate."
+    return f"{remedy}\nFor tests only, -unsafeSsl skips verification; an impostor could then read your password."
 
 
 def _reason(error: Exception) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
-        return f"the server's certificate is not trusted ({error.verify_message}); -unsafeSsl accepts it unverified"
+        return f"the server's certificate is not trusted ({error.verify_message})"
     if isinstance(error, ssl.SSLError):
-        return f"no TLS connection ({error.reason or error}); leave out -ssl if the server speaks plain HTTP"
+        advice = "; enable [http] https-enabled on the server, or omit -ssl to connect unencrypted"
+        return f"no TLS connection ({error.reason or error}){advice if error.reason in _NOT_TLS else ''}"
     if isinstance(error, TimeoutError):
         return "no answer in time"
     if isinstance(error, socket.gaierror | UnicodeError | http.client.InvalidURL):

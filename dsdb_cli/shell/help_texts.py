@@ -24,7 +24,7 @@ Flags of the shell (-flag value, -flag=value or --flag):
   -username 'name'            user name; also from DSDB_USERNAME or INFLUX_USERNAME
   -password 'password'        password; -password '' asks for it; also from DSDB_PASSWORD or INFLUX_PASSWORD
   -ssl                        speak https
-  -unsafeSsl                  do not verify the server's certificate
+  -unsafeSsl                  do not verify the server's certificate; prefer SSL_CERT_FILE=ca.pem
   -execute 'statements'       run statements or commands, one a line, and leave; status 1 after an error
   -sql 'statement'            the same with one statement in SQL, of any number of lines
   -format 'column|json|csv'   how results are printed (default column)

@@ -141,7 +141,7 @@ def _gather(options: ReportOptions, environ: Mapping[str, str]) -> tuple[Report,
         config = _add_machine(report, options, environ)
         if options.anonymous and not names:
             if config is None:
-                raise ShellError("-anonymous: without a configuration the names to replace are not known; leave it out")
+                raise ShellError("-anonymous needs the node's configuration to find the names to replace: add -config")
             names = stored_names(config.meta.dir)
     elif on_this_machine:
         report.add("log-file.jsonl", lambda: "\n".join(last_lines(options.log)))

@@ -178,7 +178,7 @@ def test_connections_that_break(peer: Any, reply: bytes, part: str) -> None:
 
 def test_a_server_without_tls(peer: Any) -> None:
     _, client = peer([answer(b"", "400 Bad Request")], use_ssl=True)
-    with pytest.raises(ConnectionFailed, match="leave out -ssl if the server speaks plain HTTP"):
+    with pytest.raises(ConnectionFailed, match="https-enabled on the server, or omit -ssl"):
         client.ping()
 
 
@@ -219,7 +219,9 @@ def test_an_untrusted_certificate_is_refused(tmp_path: Path) -> None:
 
         thread = threading.Thread(target=serve)
         thread.start()
-        with pytest.raises(ConnectionFailed, match=r"certificate is not trusted .*-unsafeSsl accepts it unverified"):
+        with pytest.raises(
+            ConnectionFailed, match=r"certificate is not trusted .*\nSet SSL_CERT_FILE .*\n.*-unsafeSsl"
+        ):
             Client(Endpoint("127.0.0.1", port, use_ssl=True)).ping()
         client = Client(Endpoint("127.0.0.1", port, use_ssl=True, unsafe_ssl=True))
         assert client.ping() == "0.1.0"
