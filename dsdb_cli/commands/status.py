@@ -101,6 +101,7 @@ def status_lines(document: Mapping[str, Any], *, colours: bool) -> list[str]:
         f"{value_text(node.get('tcp_addr'))}: {node['message']}"
         for node in nodes
         if node.get("message")
+        and _state(node) != "paused"
         and not all(any(part in listed for listed in problems) for part in str(node["message"]).split("; "))
     ]
     if problems:
@@ -185,6 +186,11 @@ def _leader(document: Mapping[str, Any]) -> str:
     return f"{where}, term {value_text(document.get('term'))}, commit index {value_text(document.get('commit_index'))}"
 
 
+def _state(node: Mapping[str, Any]) -> str:
+    """Return the state to display; a paused node is expected to be down."""
+    return "paused" if node.get("state") == "down" and node.get("paused_s") else value_text(node.get("state"))
+
+
 def _node_row(node: Mapping[str, Any]) -> tuple[str, ...]:
     ids = [f"{role} {node[f'{role}_id']}" for role in ("meta", "data", "query") if node.get(f"{role}_id")]
     contact = node.get("last_contact_s")
@@ -195,7 +201,7 @@ def _node_row(node: Mapping[str, Any]) -> tuple[str, ...]:
         value_text(node.get("http_addr")),
         value_text(node.get("meta_http_addr")),
         value_text(node.get("tcp_addr")),
-        value_text(node.get("state")),
+        _state(node),
         "leader" if node.get("is_leader") is True else "",
         value_text(node.get("applied_index")),
         value_text(node.get("lag")),

@@ -6,10 +6,14 @@ groups:
     rules:
       - alert: DSDBNodeDown
         # Any target that was a DSDB node within a week, whatever its job is called.
-        # One that said it is paused for maintenance is not missed until then.
+        # Except a node that is paused for maintenance. The remaining nodes report that, because a node can be stopped
+        # before its pause is scraped, or be resumed while it is down. If none does, the node's last report applies.
         expr: |
           up == 0 and on (job, instance) last_over_time(dsdb_build_info[1w])
-            unless on (job, instance) last_over_time(dsdb_pause_end_timestamp_seconds[1w]) > time()
+            unless on (job, instance) (last_over_time(dsdb_node_info[1w]) and on (job, peer) dsdb_node_paused == 1)
+            unless on (job, instance) (
+              last_over_time(dsdb_pause_end_timestamp_seconds[1w]) > time() unless on (job) dsdb_node_paused
+            )
         for: 3m
         labels:
           severity: critical
@@ -19,7 +23,10 @@ groups:
           runbook: docs/operations/troubleshoot.md#a-node-does-not-start
 
       - alert: DSDBRestarts
-        expr: changes(process_start_time_seconds[1h]) > 3 and on (job, instance) dsdb_build_info
+        # Restarts are expected during a pause for maintenance.
+        expr: |
+          changes(process_start_time_seconds[1h]) > 3 and on (job, instance) dsdb_build_info
+            unless on (job, instance) max_over_time(dsdb_pause_end_timestamp_seconds[1h]) > 0
         for: 1m
         labels:
           severity: warning
@@ -107,7 +114,13 @@ groups:
           runbook: docs/operations/hints-and-repair.md#hints
 
       - alert: DSDBHintsExpire
-        expr: dsdb_hints_oldest_seconds / dsdb_hints_max_age_seconds > 0.5
+        # If all hints are for paused nodes, the alert waits until they are about to expire.
+        expr: |
+          dsdb_hints_oldest_seconds / dsdb_hints_max_age_seconds > 0.9
+            or (
+              dsdb_hints_oldest_seconds / dsdb_hints_max_age_seconds > 0.5
+                and on (job, instance) (dsdb_hints_bytes > 0 unless on (job, instance, peer) dsdb_node_paused == 1)
+            )
         for: 5m
         labels:
           severity: warning
@@ -179,7 +192,7 @@ groups:
         # All checks without an alert of their own, and without those that are settings to think about.
         expr: |
           max by (job, instance, check) (
-            dsdb_health_problems{check!~"authentication|clock|configuration|handoff|leader|network|partition|peers|shards"}
+            dsdb_health_problems{check!~"authentication|clock|configuration|handoff|leader|network|partition|peers|shards|tls"}
           ) > 0
         for: 15m
         labels:

@@ -38,6 +38,28 @@ tests:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 12m}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 22m}
 
+  - name: a node that is stopped before its pause is scraped, and resumed while it is down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="d", instance="a"}', values: '1 0x20'}
+      - {series: 'dsdb_build_info{job="d", instance="a"}', values: '1 stale'}
+      - {series: 'dsdb_node_info{job="d", instance="a", peer="a:8088"}', values: '1 stale'}
+      - {series: 'dsdb_pause_end_timestamp_seconds{job="d", instance="a"}', values: '0 stale'}
+      - {series: 'dsdb_node_paused{job="d", instance="b", peer="a:8088"}', values: '0 1x9 0x10'}
+      - {series: 'dsdb_hints_bytes{job="d", instance="b", peer="a:8088"}', values: '100x20'}
+      - {series: 'dsdb_hints_oldest_seconds{job="d", instance="b"}', values: '600x20'}
+      - {series: 'dsdb_hints_max_age_seconds{job="d", instance="b"}', values: '1000x20'}
+      - {series: 'dsdb_build_info{job="d", instance="b"}', values: '1x20'}
+      - {series: 'process_start_time_seconds{job="d", instance="b"}', values: '1+1x5 6x14'}
+      - {series: 'dsdb_pause_end_timestamp_seconds{job="d", instance="b"}', values: '400x6 0x13'}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 10m}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 19m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="DSDBNodeDown", alertstate="firing", severity="critical", job="d", instance="a"}', value: 1}
+          - {labels: 'ALERTS{alertname="DSDBHintsExpire", alertstate="firing", severity="warning", job="d", instance="b"}', value: 1}
+
   - name: a node that stays down
     interval: 1m
     input_series:

@@ -69,6 +69,13 @@ def test_the_screen() -> None:
     assert status_lines(DOCUMENT, colours=False) == SCREEN
 
 
+def test_a_paused_node_is_not_a_problem() -> None:
+    paused = node("influx2", 3, state="down", paused_s=60, message="refused")
+    lines = status_lines({**DOCUMENT, "status": "pass", "problems": [], "nodes": [paused]}, colours=False)
+    assert "problems" not in lines
+    assert "paused" in lines[-1].split()
+
+
 def test_it_says_how_many_losses_the_cluster_bears() -> None:
     def losses(**borne: int | None) -> list[str]:
         lines = status_lines({**DOCUMENT, "losses_borne": borne}, colours=False)

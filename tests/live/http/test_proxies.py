@@ -127,7 +127,7 @@ def test_the_documented_configurations_accept_large_writes(program: str, nodes: 
         assert front.write(LINES, db="d").status == 204
 
 
-@pytest.mark.parametrize("check", ["option httpchk", "option httpchk /ready"])
+@pytest.mark.parametrize("check", ["option httpchk", "option httpchk /ready", "option httpchk HEAD /health"])
 def test_the_default_check_of_haproxy_excludes_a_node_that_is_not_ready(
     check: str, nodes: list[Daemon], tmp_path: Path
 ) -> None:
@@ -142,3 +142,20 @@ def test_the_default_check_of_haproxy_excludes_a_node_that_is_not_ready(
 def test_a_browser_preflight_succeeds_on_a_node_that_is_not_ready(nodes: list[Daemon]) -> None:
     preflight = {"Origin": "http://page.example", "Access-Control-Request-Method": "GET"}
     assert request("OPTIONS", nodes[2].url("/ready"), headers=preflight).status == 204
+
+
+def test_health_checks_need_no_credentials(cluster: Cluster, tmp_path: Path) -> None:
+    settings = {"http": ["auth-enabled = true"]}
+    member = cluster.add(settings=settings).start()
+    member.rows("CREATE USER admin WITH PASSWORD 'secret' WITH ALL PRIVILEGES")
+    joining = cluster.add(join=[f"127.0.0.1:{free_port()}"], settings=settings).start(wait=False)
+    wait_until(lambda: "not ready" in readiness(joining), "the joining node responds", 60)
+    for method in ("GET", "HEAD", "OPTIONS"):
+        for path in ("/ready", "/ready?for=query", "/health"):
+            assert request(method, member.url(path)).status in (200, 204), (method, path)
+            assert request(method, joining.url(path)).status == 503, (method, path)
+    text = documented("haproxy", [member, member, joining]).replace("httpchk GET /ready", "httpchk /ready")
+    with haproxy(tmp_path, text) as front:
+        wait_until_excluded(front, "db3")
+        assert [readiness(front) for _ in range(3)] == ["ready"] * 3
+        assert front.log.count(" is DOWN") == 1

@@ -46,6 +46,13 @@ def metadata_families(services: Services) -> Iterator[Metric]:
         "Until when this node is paused for maintenance; 0 while it is not.",
         max((one.paused_until_ns // 10**9 for one in paused if one.uuid == services.node.uuid), default=0),
     )
+    addresses = set(services.node.paused_nodes().values())
+    yield gauges(
+        "dsdb_node_paused",
+        "1 while the node is paused for maintenance, else 0; reported for every member of the cluster.",
+        "peer",
+        {one.tcp_addr: one.tcp_addr in addresses for one in state.nodes},
+    )
     yield gauge("dsdb_meta_nodes", "Registered meta nodes.", len(state.meta_nodes))
     yield gauge("dsdb_data_nodes", "Registered data nodes.", len(state.data_nodes))
     yield gauge("dsdb_query_nodes", "Registered nodes that only answer queries.", len(state.query_nodes))

@@ -48,13 +48,14 @@ function name(node, owned) {
 
 function health(node, status, replace) {
   const drains = status.moves.draining.includes(node.data_id);
-  const kind = node.state !== "up" ? "down" : node.message ? "warn" : drains ? "draining" : "up";
-  const word = {down: "down", warn: "needs attention", draining: "draining", up: "up"}[kind];
+  const absent = node.paused_s ? "paused" : "down";
+  const kind = node.state !== "up" ? absent : node.message ? "warn" : drains ? "draining" : "up";
+  const word = {down: "down", paused: "stopped", warn: "needs attention", draining: "draining", up: "up"}[kind];
   return [
     h("span", {class: `state ${kind}`}, word),
     node.paused_s > 0 && h("small", {}, `paused for another ${duration(node.paused_s)}`),
     node.message ? h("small", {}, node.message) : drains && h("small", {}, "takes no new shards"),
-    kind === "down" && !node.paused_s && status.nodes.length > 1 && node.query_id === null && h("button",
+    kind === "down" && status.nodes.length > 1 && node.query_id === null && h("button",
       {type: "button", class: "quiet", onclick: () => replace(node.data_id ?? node.meta_id)}, "Replace it …"),
   ];
 }

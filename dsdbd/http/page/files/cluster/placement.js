@@ -6,13 +6,14 @@ export const [WHOLE, MOVING, FEWER, LOST] = [0, 1, 2, 3];
 /**
  * The shard groups, folded: those of a policy in the same state are one entry, the worst first.
  * An entry and each of its `groups` have `state`, `start`, `end`, `shards` (their numbers) and `cells`: by data node
- * `{whole, down, moving, made, error}`; `missing` counts copies that no node has,
+ * `{whole, down, paused, moving, made, error}`; `missing` counts copies that no node has,
  * `least` is how many copies of the worst shard answer, `short` the shards with fewer
  * copies that answer than the policy asks for (`copies`).
  */
 export function placement({shards, copies, moves, status}) {
   const nodes = dataNodes(status);
   const down = new Set(nodes.filter((node) => node.state === "down").map((node) => String(node.data_id)));
+  const paused = new Set(nodes.filter((node) => node.paused_s).map((node) => String(node.data_id)));
   const arriving = new Map();
   for (const move of moves) arriving.set(move.shard, [...(arriving.get(move.shard) ?? []), move]);
   const groups = new Map();
@@ -24,7 +25,7 @@ export function placement({shards, copies, moves, status}) {
       Object.assign(group, {id: shard.shard_group, start: shard.start_time, end: shard.end_time});
       groups.set(shard.shard_group, group);
     }
-    addShard(group, shard, down, arriving.get(shard.id) ?? []);
+    addShard(group, shard, {down, paused}, arriving.get(shard.id) ?? []);
   }
   return fold(groups.values());
 }
@@ -43,15 +44,19 @@ function entry(database, policy, copies) {
 
 function cellOf(group, node) {
   let cell = group.cells.get(node);
-  if (!cell) group.cells.set(node, cell = {whole: 0, down: 0, moving: 0, made: 0, error: ""});
+  if (!cell) group.cells.set(node, cell = {whole: 0, down: 0, paused: 0, moving: 0, made: 0, error: ""});
   return cell;
 }
 
-function addShard(group, shard, down, arriving) {
+function addShard(group, shard, {down, paused}, arriving) {
   const owners = String(shard.owners).split(",").filter(Boolean);
   const answering = owners.filter((owner) => !down.has(owner)).length;
+  // A replica on a paused node is expected back, so it is not missing.
+  const expected = owners.filter((owner) => !down.has(owner) || paused.has(owner)).length;
   group.shards.push(shard.id);
-  for (const owner of owners) cellOf(group, Number(owner))[down.has(owner) ? "down" : "whole"] += 1;
+  for (const owner of owners) {
+    cellOf(group, Number(owner))[!down.has(owner) ? "whole" : paused.has(owner) ? "paused" : "down"] += 1;
+  }
   for (const move of arriving) {
     const cell = cellOf(group, move.to);
     cell.moving += 1;
@@ -59,10 +64,10 @@ function addShard(group, shard, down, arriving) {
     cell.error ||= move.error;
   }
   group.missing += Math.max(group.copies - owners.length, 0);
-  group.short += answering < group.copies ? 1 : 0;
+  group.short += expected < group.copies ? 1 : 0;
   group.lost += answering ? 0 : 1;
   group.least = Math.min(group.least, answering);
-  const state = !answering ? LOST : answering < group.copies ? FEWER : arriving.length ? MOVING : WHOLE;
+  const state = !answering ? LOST : expected < group.copies ? FEWER : arriving.length ? MOVING : WHOLE;
   group.state = Math.max(group.state, state);
 }
 
@@ -90,7 +95,7 @@ function addGroup(sum, group) {
   sum.least = Math.min(sum.least, group.least);
   for (const [node, part] of group.cells) {
     const cell = cellOf(sum, node);
-    for (const count of ["whole", "down", "moving", "made"]) cell[count] += part[count];
+    for (const count of ["whole", "down", "paused", "moving", "made"]) cell[count] += part[count];
     cell.error ||= part.error;
   }
 }

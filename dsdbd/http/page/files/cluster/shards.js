@@ -39,7 +39,8 @@ export function shardPicture(watch, opened, toggle) {
 }
 
 function nodeHead(node, status) {
-  const state = node.state === "up" && status.moves.draining.includes(node.data_id) ? "draining" : node.state;
+  const drains = node.state === "up" && status.moves.draining.includes(node.data_id);
+  const state = drains ? "draining" : node.state === "down" && node.paused_s ? "paused" : node.state;
   return h("th", {scope: "col", role: "columnheader", "data-key": node.data_id, class: "node"},
     h("span", {class: `state ${state}`, title: state}, `${node.data_id}`),
     h("small", {title: node.tcp_addr}, node.tcp_addr));
@@ -81,6 +82,7 @@ function cell(copies) {
   const part = `${Math.floor(100 * copies.made / copies.moving)} %`;
   return [
     copies.whole > 0 && mark("whole", copies.whole, "complete"),
+    copies.paused > 0 && mark("paused", copies.paused, "on a node that is paused"),
     copies.down > 0 && mark("down", copies.down, "on a node that is down"),
     copies.moving > 0 && mark(copies.error ? "moving stuck" : "moving", `${copies.moving}: ${part}`,
       copies.error || "being copied"),

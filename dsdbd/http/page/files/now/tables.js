@@ -19,7 +19,7 @@ export function loadTable(status) {
 }
 
 function stateOf(node) {
-  if (node.state !== "up") return "down";
+  if (node.state !== "up") return node.paused_s ? "paused" : "down";
   return node.message ? "warn" : "up";
 }
 
