@@ -66,6 +66,7 @@ class Node(msgspec.Struct, frozen=True):
     version: str = ""
     message: str = ""
     activity: Activity | None = None
+    paused_s: int = 0
 
 
 class RunningQuery(NamedTuple):

@@ -167,6 +167,8 @@ def _nodes(cluster: Cluster, order: Order, most: int, width: int | None) -> list
 def _node_row(node: Node) -> list[Cell]:
     roles = ",".join("leader" if role == "meta" and node.is_leader else role for role in node.roles)
     state = "warn" if node.state == "up" and node.message else node.state
+    if state == "down" and node.paused_s:
+        state = "paused"
     row = [Cell(node.tcp_addr), Cell(roles), Cell(state, _STATE_STYLES.get(state, ""))]
     activity = node.activity
     if activity is None:

@@ -14,7 +14,7 @@ from dsdbd.cluster.local_node import LocalNode
 from dsdbd.cluster.membership.advertised_addresses import advertise, misleading_names
 from dsdbd.cluster.membership.renaming.start import read_alone, take_address
 from dsdbd.cluster.rpc.client import PeerClient
-from dsdbd.cluster.rpc.secret import is_on_loopback, link_security, odd_secret, resolve_secret
+from dsdbd.cluster.rpc.secret import is_on_loopback, link_security, resolve_secret
 from dsdbd.cluster.secrets.health import register_checks
 from dsdbd.config import directories_of, readable_secret_warnings
 from dsdbd.errors import ConfigError, IdentityError
@@ -45,7 +45,7 @@ async def make_local_node(config: Config) -> LocalNode:
     addresses, notes = advertise(config, socket.gethostname())
     identity, file = load_identity(meta_dir), config.cluster_file
     identity = identity if file is None else meet_cluster_file(identity, file, config)
-    warnings = (*misleading_names(config), *filter(None, [odd_secret(config.meta.cluster_secret_file, meta_dir)]))
+    warnings = misleading_names(config)
     for warning in (*notes, *warnings, *readable_secret_warnings(config)):
         log.warning(warning)
     if identity is None:

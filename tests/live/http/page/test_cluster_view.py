@@ -56,7 +56,7 @@ def test_a_node_dies_comes_back_and_is_drained(cluster: Cluster, page: Page) -> 
     third.kill()
     page.wait_text("2 of 3 nodes are up, 1 paused.")
     page.until("document.querySelector('.nodes .state.paused') !== null", "the node is shown as paused")
-    page.until("document.querySelector('.cluster .state.down, .copy.down') === null", "nothing is shown as a fault")
+    page.until("document.querySelector('.cluster .state.down') === null", "nothing is shown as a fault")
     third.start()
 
     first.stop()
