@@ -64,7 +64,7 @@ def _run(options: ImportOptions) -> int:
             outcome = describe_counts(importer.counts)
         if _file_sizes(nodes) != files:
             findings.problem("the files changed during the import; stop the daemon that uses them and run it again")
-    problems = f" Incomplete: see the {findings.problems} errors above." if findings.problems else ""
+    problems = f" The result is incomplete; errors: {findings.problems}." if findings.problems else ""
     _show(f"Total: {outcome}.{problems}")
     return 1 if findings.problems else 0
 

@@ -18,19 +18,19 @@ from tests.live.offline.imports import file_contents, run_import, wait_for_newes
 if TYPE_CHECKING:
     from pathlib import Path
 
-FLUSHED, IN_WAL = 20_000 + 1 - 10, 3
+FLUSHED, IN_WAL = 20_000 + 2 - 10, 3
 SHARD = "data/d/autogen/1"
 
 
 @pytest.fixture(scope="module")
 def original(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A killed node. Shard 1 has two measurements, a tombstone and two WAL rows. Shard 2 is only in the WAL."""
+    """A killed node. Shard 1 has three measurements, a tombstone and two WAL rows. Shard 2 is only in the WAL."""
     cluster = Cluster(tmp_path_factory.mktemp("original"))
     try:
         node = cluster.add().start()
         node.rows("CREATE DATABASE d")
         write(node, "\n".join(f"large v={row / 7} {row}" for row in range(20_000)))
-        write(node, "small v=1 1")
+        write(node, "small v=1 1\nother v=1 1")
         wait_for_newest_format(node)
         node.stop()
         node.start()
@@ -101,9 +101,9 @@ def test_wal_without_its_data_directory(root: Path) -> None:
 @pytest.mark.parametrize(
     ("pattern", "offset", "rows"),
     [
-        (f"{SHARD}/large/*.parquet", -20, 1 + IN_WAL),
-        (f"{SHARD}/large/*.parquet", 5_000, 1 + IN_WAL),
-        (f"{SHARD}/%/*.parquet", 30, FLUSHED - 1 + IN_WAL),
+        (f"{SHARD}/large/*.parquet", -20, 2 + IN_WAL),
+        (f"{SHARD}/large/*.parquet", 100, 2 + IN_WAL),
+        (f"{SHARD}/%/*.parquet", 390, FLUSHED - 2 + IN_WAL),
         (f"{SHARD}/tombstones.json", 0, 1),
         ("wal/*.wal", 400, FLUSHED + IN_WAL - 1),
     ],

@@ -45,7 +45,11 @@ def target(running: Daemon) -> Daemon:
 def _change_randomly(node: Daemon, rng: random.Random, steps: int) -> None:
     for _ in range(steps):
         name, choice = rng.choice(list(MEASUREMENTS)), rng.random()
-        if choice < 0.7:
+        if choice < 0.1:
+            # Many measurements in one request take another WAL format and go to shared segments.
+            write(node, "\n".join(f"item{rng.randrange(60)} v={rng.random()} {rng.randrange(3)}" for _ in range(80)))
+            node.rows(f"DELETE FROM item{rng.randrange(60)}", db="d")
+        elif choice < 0.7:
             lines = []
             for _ in range(rng.randint(1, 40)):
                 fields = [f"f={rng.random()}", f"i={rng.getrandbits(62)}i", f's="a \\" {rng.random()}"', "b=true"]
