@@ -314,7 +314,7 @@ def _remedy(error: Exception) -> str:
     if error.verify_code in _WRONG_NAME:
         remedy = "Connect with -host and a name that the certificate lists."
     elif error.verify_code in _WRONG_TIME:
-        remedy = "Check this host's clock. If it is correct, renew the certificate and run: sudo systemctl reload dsdb"
+        remedy = "Check this host's clock. If it is correct, renew the certificate and run: sudo service dsdb reload"
     else:
         remedy = "Set SSL_CERT_FILE to the PEM file of the authority that signed it, or of a self-signed certificate."
     return f"{remedy}\nFor tests only, -unsafeSsl skips verification; an impostor could then read your password."

@@ -20,11 +20,11 @@ _MESSAGES = {
     "https": (
         "TLS for clients is enabled on {enabled} but not on {disabled}, where passwords and data cross the network "
         "unencrypted. Set [http] https-enabled = true and https-certificate there, then run: "
-        "sudo systemctl restart dsdb"
+        "sudo service dsdb restart"
     ),
     "encryption": (
         "TLS between nodes is enabled on {enabled} but not on {disabled}, from where replicated data crosses the "
-        'network unencrypted. Remove [cluster] encryption = "never" there, then run: sudo systemctl restart dsdb'
+        'network unencrypted. Remove [cluster] encryption = "never" there, then run: sudo service dsdb restart'
     ),
 }
 
