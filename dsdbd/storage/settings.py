@@ -31,6 +31,8 @@ class StoreSettings(msgspec.Struct, frozen=True):
     ``full_merge_age_s``: a shard without new rows for this long is merged into few segments.
     ``reserve_bytes``: free space that points and merges leave on a disk, at most; see dsdbd/system/free_space.py.
     ``read_cache_bytes``: decoded columns of segments kept in memory, of all shards together.
+    ``series_bytes``: memory of the series index; see ``SeriesMemory``.
+    ``key_cache_bytes``: series keys whose numbers are cached, because they are written often.
     """
 
     head_max_bytes: int = 64 << 20
@@ -48,3 +50,5 @@ class StoreSettings(msgspec.Struct, frozen=True):
     full_merge_age_s: float = 86_400.0
     reserve_bytes: int = 0
     read_cache_bytes: int = 256 << 20
+    series_bytes: int = 1 << 30
+    key_cache_bytes: int = 128 << 20

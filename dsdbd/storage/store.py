@@ -7,11 +7,14 @@ import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from pathlib import Path
+from typing import Any
 from weakref import WeakValueDictionary
+
+import numpy as np
 
 from dsdbd.errors import DiskFull, DSDBError, Overloaded, ShardUnavailable, StorageFailed, StorageFull
 from dsdbd.limits import LATE_BATCH_NS
-from dsdbd.model.columns import Batch, Points
+from dsdbd.model.columns import Batch, Bools, Points
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.model.samples import count_rows
 from dsdbd.storage.background.compactor import Compactor
@@ -21,6 +24,8 @@ from dsdbd.storage.background.warmup import Warmup
 from dsdbd.storage.blocks.tombstone import Tombstone, encode_tombstones
 from dsdbd.storage.catalog.sample_values import number_ahead
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
+from dsdbd.storage.catalog.series_memory import RELEASE_FRACTION, SeriesMemory
+from dsdbd.storage.index_release import IndexRelease
 from dsdbd.storage.path_names import escape_name
 from dsdbd.storage.problems import Problems, quarantined_in
 from dsdbd.storage.reading.measurement_cache import MeasurementCache
@@ -52,10 +57,9 @@ _RETURN_MEMORY_S = 10.0
 class Store:
     """Shards by id. Every method may be called from any thread.
 
-    ``shard_changes``: grows when the node gets a shard or removes one.
+    ``shard_lookups``: a cache for the reader that finds the shards of queries. The store replaces it with an empty one
+    when it adds, removes or unloads a shard.
     """
-
-    shard_changes = 0
 
     def __init__(
         self,
@@ -88,7 +92,11 @@ class Store:
         self._on_problem = on_problem
         self._disks = disks or Disks({"data": data_dir, "wal": wal_dir}, settings.reserve_bytes)
         self._cache = ColumnCache(settings.read_cache_bytes)
-        self._resources = ShardResources(settings, self._cache, self._report, on_damaged, file_format)
+        self.series_memory = SeriesMemory(settings.series_bytes, settings.key_cache_bytes)
+        self._resources = ShardResources(
+            settings, self._cache, self._report, on_damaged, file_format, self.series_memory
+        )
+        self.shard_lookups: dict[Any, Any] = {}
         self._lock = threading.Lock()
         self._shards: dict[int, Shard] = {}
         self.measurement_cache = MeasurementCache()
@@ -115,7 +123,8 @@ class Store:
             report=self._report,
             on_failure=on_fatal,
         )
-        self._warmup = Warmup(self.shards, self._cache, data_dir)
+        self._warmup = Warmup(self.shards, self._cache, data_dir, self._has_spare_index_memory)
+        self.index_release = IndexRelease(self._current_shards, self.series_memory, self.move_to_new_catalog)
         self._tombstone_collector = TombstoneCollector(self.shards, wal_dir, late_ns, settled)
 
     # --- start and stop
@@ -156,6 +165,7 @@ class Store:
         self._commits.open()
         self._start_thread("dsdb-log", self._commits.run)
         self._start_thread("dsdb-open", self._warmup.run)
+        self._start_thread("dsdb-index", self.index_release.run)
         if replayed.rows or replayed.skipped:
             # The rows may all be in segments by now, then the files they came from can go.
             self._trim_wanted = True
@@ -190,6 +200,7 @@ class Store:
         self._flusher.stop()
         self._compactor.stop()
         self._warmup.stop()
+        self.index_release.stop()
         self.measurement_cache.values.close()
         for thread in self._threads:
             thread.join()
@@ -219,10 +230,10 @@ class Store:
         FieldTypeConflict (nothing was stored) or OutcomeUnknown. Raises Overloaded, ShardUnavailable at once.
         """
         payload = encode_batch(batch) if encoded is None else encoded
-        try:
-            self._shard_for(key).load()
-        except OSError as error:
-            raise ShardUnavailable(f"shard {key.shard_id} cannot be read: {error}; check the disk") from error
+        shard = self._shard_for(key)
+        if not shard.was_moved:
+            # The WAL thread loads a shard that was unloaded, because the caller can be the event loop.
+            _load(shard)
         pending = PendingRecord(Record(RecordKind.WRITE, key, payload), batch)
         if not self._commits.submit(pending, self._flusher.head_bytes):
             self._counts["overloaded"] += 1
@@ -280,7 +291,9 @@ class Store:
                     if refusal:
                         self._counts["disk_full"] += 1
                         raise DiskFull(f"the points were not stored: {refusal}")
-                    pending.fields = self._shard_for(pending.record.key).check_types(pending.batch)
+                    shard = self._shard_for(pending.record.key)
+                    _load(shard)
+                    pending.fields = shard.check_types(pending.batch)
                 accepted.append(pending)
             except DSDBError as error:
                 pending.done.set_exception(error)
@@ -302,7 +315,7 @@ class Store:
         else:
             with self._lock:
                 self._shards.pop(key.shard_id, None)
-                self.shard_changes += 1
+                self.shard_lookups = {}
             self._flusher.remove(key.shard_id)
             self._compactor.remove(key.shard_id)
 
@@ -325,10 +338,11 @@ class Store:
 
     def _add_shard(self, key: ShardKey, directory: Path) -> Shard:
         catalog = self._catalogs.get((key.database, key.policy))
-        if catalog is None or catalog.is_full:
-            catalog = self._catalogs[key.database, key.policy] = SeriesCatalog()
+        # A second catalog holds many of the same series again.
+        if catalog is None or (catalog.is_full and self._has_spare_index_memory()):
+            catalog = self._catalogs[key.database, key.policy] = SeriesCatalog(self.series_memory)
         shard = self._shards[key.shard_id] = Shard(key, directory, self._resources, self._log_id, catalog)
-        self.shard_changes += 1
+        self.shard_lookups = {}
         return shard
 
     def shard(self, shard_id: int) -> Shard | None:
@@ -360,10 +374,53 @@ class Store:
             self._commits.submit(pending)
             pending.done.result()
         if dropped:
-            self.measurement_cache.values.drop({shard.shard_id for shard in dropped})
+            self.measurement_cache.keep_current({shard.shard_id: shard.state.catalog for shard in self.shards()})
             self._flusher.measure()
             self._trim_log()
         return len(dropped)
+
+    # --- the series index
+
+    def indexed_series(self, key: ShardKey, measurement: str, keys: Sequence[bytes]) -> Bools:
+        """Return which series can be written to a shard without adding a series to its retention policy's index."""
+        self._shard_for(key).written_s = time.monotonic()
+        found: Bools = np.zeros(len(keys), np.bool_)
+        for catalog in self._catalogs_of(key):
+            if (entry := catalog.find(measurement)) is not None:
+                found |= entry.contains(keys)
+        return found
+
+    def _catalogs_of(self, key: ShardKey) -> set[SeriesCatalog]:
+        newest = self._catalogs.get((key.database, key.policy))
+        return {self._shard_for(key).state.catalog, *([] if newest is None else [newest])}
+
+    def move_to_new_catalog(self, shards: Sequence[Shard], takes_new_shards: bool = True) -> None:
+        """Flush and unload shards of one retention policy, which then share a new catalog. Raises OSError."""
+        catalog, key = SeriesCatalog(self.series_memory), shards[0].key
+        with self._lock:
+            if takes_new_shards and self._catalogs.get((key.database, key.policy)) is shards[0].state.catalog:
+                self._catalogs[key.database, key.policy] = catalog
+        for shard in shards:
+            had_rows = shard.oldest_wal() is not None
+            shard.move_to(catalog, self._commits.committing, self._forget_lookups)
+            if had_rows:
+                self._trim_wanted = True
+                self._compactor.wake(shard)
+        self.series_memory.key_caches.clear()
+        self._current_shards()
+
+    def _forget_lookups(self) -> None:
+        self.shard_lookups = {}
+
+    def _current_shards(self) -> list[Shard]:
+        """Return all shards, after removing the cache entries that keep their previous catalogs alive."""
+        shards = self.shards()
+        if any(shard.was_moved for shard in shards):
+            self.measurement_cache.keep_current({shard.shard_id: shard.state.catalog for shard in shards})
+        return shards
+
+    def _has_spare_index_memory(self) -> bool:
+        return self.series_memory.used_bytes() < self.series_memory.limit_bytes * RELEASE_FRACTION / 2
 
     # --- flushes and old log files
 
@@ -434,7 +491,7 @@ class Store:
         found = [*self._flusher.failures.items(), *self._compactor.failures.items()]
         # A shard may have been removed while it was flushed.
         failures = [*dict.fromkeys(reason for shard_id, reason in found if shard_id in self._shards)]
-        return [*failures[:_MAX_PROBLEMS], *([self._trim_failure] if self._trim_failure else [])]
+        return [*failures[:_MAX_PROBLEMS], *filter(None, [self._trim_failure, self.index_release.failure])]
 
     def stats(self) -> dict[str, int]:
         """Counters since open, and sizes now."""
@@ -448,6 +505,16 @@ class Store:
             **self._compactor.counts,
             **self._cache.stats(),
             "queue_bytes": self._commits.queue_bytes,
+            "series_index_bytes": self.series_memory.used_bytes(),
+            "series_index_full": int(self.series_memory.is_full),
+            "series_index_releases": self.index_release.releases,
             "wal_files": len(log_files(self._wal_dir)),
             "head_bytes": sum(shard.head_bytes for shard in self.shards()),
         }
+
+
+def _load(shard: Shard) -> None:
+    try:
+        shard.load()
+    except OSError as error:
+        raise ShardUnavailable(f"shard {shard.shard_id} cannot be read: {error}; check the disk") from error

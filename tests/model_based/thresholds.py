@@ -32,7 +32,7 @@ LOWERED: dict[str, dict[str, int]] = {
     "index.key_parser": {"_WORTHWHILE": 3},
     "index.known_keys": {"_MAX_BYTES": 1024},
     "index.select": {"_STEP": 8, "_MANY": 1, "_FEW_ROWS": 4},
-    "index.series_index": {"_CACHED_KEYS": 8, "_FEW": 2},
+    "index.series_index": {"_FEW": 2},
     "index.series_table": {"_ZONE": 4},
     "index.tag_values": {"_FEW": 4, "_PATTERNS_KEPT": 2},
     "measurement.column_names": {"_MOST_KEPT": 8},

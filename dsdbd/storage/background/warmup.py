@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from dsdbd.errors import CorruptData
+from dsdbd.errors import DSDBError
 from dsdbd.storage.segment.cache_snapshot import (
     CachedColumnList,
     load_column_list,
@@ -33,7 +33,15 @@ class Warmup:
     Every method may be called from any thread. ``is_done``: whether ``run`` ended without ``stop``.
     """
 
-    def __init__(self, shards: Callable[[], Sequence[Shard]], cache: ColumnCache, data_dir: Path) -> None:
+    def __init__(
+        self,
+        shards: Callable[[], Sequence[Shard]],
+        cache: ColumnCache,
+        data_dir: Path,
+        has_room: Callable[[], bool] = lambda: True,
+    ) -> None:
+        """``has_room`` returns whether the series index has memory to spare."""
+        self._has_room = has_room
         self._shards = shards
         self._cache = cache
         self._data_dir = data_dir
@@ -61,6 +69,8 @@ class Warmup:
         for shard in newest_first:
             if self._closing.is_set():
                 return
+            if not self._has_room():
+                break
             with contextlib.suppress(OSError):
                 shard.load()
         load_libraries()
@@ -68,14 +78,16 @@ class Warmup:
         series = 0
         decoding_s = 0.0
         for shard in newest_first:
+            if not self._has_room():
+                break
             began_s = time.monotonic()
             try:
-                series += number_all_series(shard.state, self._closing.is_set)
+                series += number_all_series(shard.state, lambda: self._closing.is_set() or not self._has_room())
                 numbered_s = time.monotonic()
                 if decoding_s < _MAX_DECODING_S:
                     self._decode(shard, columns, numbered_s + _MAX_DECODING_S - decoding_s)
                     decoding_s += time.monotonic() - numbered_s
-            except (OSError, CorruptData):
+            except (OSError, DSDBError):
                 continue
             if self._closing.is_set():
                 return

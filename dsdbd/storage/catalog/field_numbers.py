@@ -11,8 +11,11 @@ import numpy as np
 
 from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import TYPES, FieldType
+from dsdbd.storage.index.accounting import Meter
 
 _CODES = {kind: code for code, kind in enumerate(TYPES)}
+_FIELD_BYTES, _MEASUREMENT_BYTES = 350, 650
+"""Memory of a field and of a measurement in a catalog, besides their names."""
 
 
 class NumberedField(NamedTuple):
@@ -30,7 +33,8 @@ class FieldNumbers:
     is the place of the type there. ``retyped``: numbers of the fields whose keys have several types.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, meter: Meter | None = None) -> None:
+        self._meter = meter or Meter()
         self.retyped: set[int] = set()
         self._numbers: dict[tuple[str, str, FieldType], int] = {}
         self._fields: list[NumberedField] = []
@@ -66,6 +70,7 @@ class FieldNumbers:
                 found = len(self._fields) * len(TYPES) + _CODES[field.type]
                 self._measurement_of.append(measurement)
                 self._fields.append(field)
+                self._meter.add(_FIELD_BYTES + len(field.measurement) + len(field.key))
                 self._of.setdefault(field.measurement, []).append(found)
                 numbers, (name, key, _) = self._numbers, field
                 others = [numbers[name, key, kind] for kind in TYPES if (name, key, kind) in numbers]
@@ -92,6 +97,7 @@ class FieldNumbers:
                 if found is None:
                     found = len(self._names)
                     self._names.append(name)
+                    self._meter.add(_MEASUREMENT_BYTES + len(name))
                     self._measurements[name] = found
         return found
 

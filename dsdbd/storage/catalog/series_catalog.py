@@ -10,18 +10,23 @@ from collections.abc import Callable, Iterable, Sequence
 
 import numpy as np
 
-from dsdbd.model.columns import Int64s
+from dsdbd.model.columns import Bools, Int64s
 from dsdbd.model.series import parse_key
 from dsdbd.storage.blocks.file_columns import FileColumns
 from dsdbd.storage.catalog.field_numbers import FieldNumbers
 from dsdbd.storage.catalog.integer_map import IntegerMap
+from dsdbd.storage.catalog.series_memory import SeriesMemory
+from dsdbd.storage.index.accounting import KeyCaches, Meter
+from dsdbd.storage.index.hash_table import STEP
 from dsdbd.storage.index.known_keys import EncodedKeys
 from dsdbd.storage.index.series_index import SeriesIndex
 
 MOST_SERIES = 1 << 18
-"""With more series a catalog takes no further shard: its memory is free only when all its shards are gone."""
+"""A catalog with more series takes no further shard, because queries take time for every series in the catalog."""
 _MOST_NEW = 4_096
 """Series of a measurement that wait for an index; to index them takes some tens of milliseconds."""
+_KEY_BYTES = 120
+"""Memory of one of these series besides the text of its key."""
 _FEW = 8
 """Series whose tags are read from their keys, without an index."""
 _MAX_KNOWN = 16
@@ -29,6 +34,7 @@ _MAX_KNOWN = 16
 _PLAIN_KEY = re.compile(rb"[^,\\]*+(?:,[^,=\\]++=[^,\\]++)*+")
 """Keys that ``parse_key`` accepts, but for those with escapes and with letters beyond ASCII."""
 _changes = itertools.count(1)
+_catalog_ids = itertools.count(1)
 _making = threading.Lock()
 
 
@@ -40,10 +46,18 @@ class CatalogEntry:
     whose key takes a fiftieth of the memory of an index.
     """
 
-    __slots__ = ("_changes", "_index", "_new", "number_of_measurement")
+    __slots__ = ("_changes", "_index", "_key_caches", "_meter", "_new", "number_of_measurement")
 
-    def __init__(self, changes: IntegerMap | None = None, number_of_measurement: int = 0) -> None:
+    def __init__(
+        self,
+        changes: IntegerMap | None = None,
+        number_of_measurement: int = 0,
+        meter: Meter | None = None,
+        key_caches: KeyCaches | None = None,
+    ) -> None:
         """``changes``: by the numbers of the measurements of a catalog."""
+        self._meter = meter or Meter()
+        self._key_caches = key_caches
         self._changes = IntegerMap() if changes is None else changes
         self.number_of_measurement = number_of_measurement
         self._new: dict[bytes, int] = {}
@@ -69,9 +83,24 @@ class CatalogEntry:
         if self._index is None:
             with _making:
                 if self._index is None:
-                    self._index = _index_of(list(self._new))
+                    keys = list(self._new)
+                    self._index = self._index_of(keys)
+                    self._meter.add(-sum(map(len, keys)) - _KEY_BYTES * len(keys))
                     self._new = {}
         return self._index
+
+    def _index_of(self, keys: list[bytes]) -> SeriesIndex:
+        """Return an index in which the number of each key is its position."""
+        meter = Meter(self._meter)
+        index = SeriesIndex(meter=meter, key_caches=self._key_caches)
+        if (index.numbers(keys) == np.arange(len(keys))).all():
+            return index
+        # Bulk insertion has numbered series with the same tag keys together.
+        meter.add(-meter.size_bytes)
+        index = SeriesIndex(meter=self._meter, key_caches=self._key_caches)
+        for key in keys:
+            index.number(key)
+        return index
 
     def number(self, key: bytes) -> int:
         """Number of a series, which is added when it is new; raises CorruptData for bytes that are no series key."""
@@ -86,6 +115,8 @@ class CatalogEntry:
             parse_key(key)
         with _making:
             if self._index is None and (key in self._new or len(self._new) < _MOST_NEW):
+                if key not in self._new:
+                    self._meter.add(len(key) + _KEY_BYTES)
                 return self._new.setdefault(key, len(self._new))
         return None
 
@@ -94,6 +125,14 @@ class CatalogEntry:
         if self._index is None and len(self._new) + len(keys) <= _MOST_NEW and type(keys) is not EncodedKeys:
             return np.array([self.number(key) for key in keys], np.int64)
         return self.index.numbers(keys)
+
+    def contains(self, keys: Sequence[bytes]) -> Bools:
+        """Return which series have a number, without adding any."""
+        new = self._new  # first: it is emptied when there is an index
+        if self._index is None:
+            return np.fromiter(map(new.__contains__, keys), np.bool_, len(keys))
+        found = [self._index.find(keys[start : start + STEP]) for start in range(0, len(keys), STEP)]
+        return np.concatenate([np.empty(0, np.int64), *found]) >= 0
 
     def keys(self, numbers: Int64s) -> list[bytes]:
         """Keys of some series."""
@@ -110,27 +149,19 @@ class CatalogEntry:
         return self.index.tag_keys(numbers)
 
 
-def _index_of(keys: list[bytes]) -> SeriesIndex:
-    """An index in which each key has the number of its place."""
-    index = SeriesIndex()
-    if (index.numbers(keys) == np.arange(len(keys))).all():
-        return index
-    # It has put those with the same tag keys together.
-    index = SeriesIndex()
-    for key in keys:
-        index.number(key)
-    return index
-
-
 class SeriesCatalog:
     """The series of each measurement. A series has one number in all shards, so one scan can read them together.
 
     Any thread may call every method. ``fields``: numbers of the fields and measurements. ``known_columns``: the
-    columns of files by a digest of their names.
+    columns of files by a digest of their names. ``id``: unique in the process, for the keys of caches that hold series
+    numbers. ``meter``: the memory of the catalog, which counts towards ``memory``.
     """
 
-    def __init__(self) -> None:
-        self.fields = FieldNumbers()
+    def __init__(self, memory: SeriesMemory | None = None) -> None:
+        self.id = next(_catalog_ids)
+        self.meter = Meter() if memory is None else memory.meter()
+        self._key_caches = KeyCaches() if memory is None else memory.key_caches
+        self.fields = FieldNumbers(self.meter)
         self.known_columns: OrderedDict[bytes, FileColumns] = OrderedDict()
         self._changes = IntegerMap()
         self._numbers: dict[bytes, int] = {}
@@ -141,7 +172,7 @@ class SeriesCatalog:
         """The series of a measurement; an entry is made when it is new."""
         found = self._entries.get(measurement)
         if found is None:
-            made = CatalogEntry(self._changes, self.fields.measurement(measurement))
+            made = CatalogEntry(self._changes, self.fields.measurement(measurement), self.meter, self._key_caches)
             found = self._entries.setdefault(measurement, made)
         return found
 
@@ -158,12 +189,10 @@ class SeriesCatalog:
         new: dict[str, list[int]] = {}
         for place, measurement in zip(unknown.tolist(), measurements_of(unknown), strict=True):
             new.setdefault(measurement, []).append(place)
-        if len(known) > MOST_SERIES:
-            self._numbers = known = {}
         for measurement, places in new.items():
             some = [keys[place] for place in places]
             numbers[places] = found = self.entry(measurement).numbers(some)
-            known.update(zip(some, found.tolist(), strict=True))
+            self._key_caches.add(known, some, found.tolist())
         return numbers
 
     def find(self, measurement: str) -> CatalogEntry | None:
@@ -181,6 +210,11 @@ class SeriesCatalog:
             self.known_columns.popitem(last=False)
 
     @property
+    def series_count(self) -> int:
+        """The number of series of all measurements."""
+        return sum(map(len, list(self._entries.values())))
+
+    @property
     def is_full(self) -> bool:
         """Whether a new shard had better get another catalog."""
-        return sum(map(len, list(self._entries.values()))) > MOST_SERIES
+        return self.series_count > MOST_SERIES

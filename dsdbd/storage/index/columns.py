@@ -12,6 +12,7 @@ import pyarrow.compute as pc
 from dsdbd.model.columns import Int32s, Int64s
 from dsdbd.model.scan import KeyColumn, TagColumn, TagColumns
 from dsdbd.model.series import Series, parse_key
+from dsdbd.storage.index.accounting import Meter
 from dsdbd.storage.index.hash_table import STEP, GrowingArray
 from dsdbd.storage.index.key_order import TableRows, can_order, key_order
 from dsdbd.storage.index.series_table import SeriesTable
@@ -21,6 +22,10 @@ _FEW = 16
 """Up to so many keys are sorted as Python bytes."""
 _SMALL_GROUP = 32
 """Of so few series with the same tag keys the keys are built one by one: Arrow's calls would take longer."""
+_SERIES_BYTES, _CODE_BYTES = 40, 4
+"""Memory of a series (its place, hashes and slots), and of each of its tags."""
+_TABLE_BYTES, _COLUMN_BYTES, _DICTIONARY_BYTES, _VERBATIM_BYTES = 1_000, 350, 1_000, 150
+"""Memory of the Python objects around an empty table, column and dictionary, and around a verbatim key."""
 
 
 class SeriesColumns:
@@ -29,8 +34,9 @@ class SeriesColumns:
     ``verbatim``: keys that codes would not reproduce exactly, by series number.
     """
 
-    def __init__(self, hash_of: Callable[[Any], int]) -> None:
+    def __init__(self, hash_of: Callable[[Any], int], meter: Meter) -> None:
         self._hash_of = hash_of
+        self._meter = meter
         self.tables: list[SeriesTable] = []
         self._by_name: dict[str, list[int]] = {}
         self._ids: dict[tuple[str, tuple[str, ...]], int] = {}
@@ -47,7 +53,7 @@ class SeriesColumns:
         """Memory of all columns."""
         tables = sum(table.size_bytes for table in self.tables)
         values = sum(dictionary.size_bytes for dictionary in self.dictionaries.values())
-        verbatim = sum(len(key) + 150 for key in self.verbatim.values())
+        verbatim = sum(len(key) + _VERBATIM_BYTES for key in self.verbatim.values())
         return tables + values + self.table_of.size_bytes + self.row_of.size_bytes + verbatim
 
     def table_id(self, prefix: str, names: tuple[str, ...]) -> int:
@@ -56,7 +62,9 @@ class SeriesColumns:
         if found is None:
             for name in names:
                 if name not in self.dictionaries:
-                    self.dictionaries[name] = ValueDictionary(self._hash_of)
+                    self.dictionaries[name] = ValueDictionary(self._hash_of, meter=self._meter)
+                    self._meter.add(_DICTIONARY_BYTES)
+            self._meter.add(_TABLE_BYTES + _COLUMN_BYTES * len(names))
             table = SeriesTable(prefix, names, [self.dictionaries[name] for name in names])
             found = self._ids[prefix, names] = len(self.tables)
             self.tables.append(table)
@@ -69,6 +77,7 @@ class SeriesColumns:
         table = self.tables[table_id]
         for column, values in zip(table.codes, codes, strict=True):
             column.extend(values)
+        self._meter.add(count * (_SERIES_BYTES + _CODE_BYTES * len(codes)))
         first = len(self)
         rows = np.arange(table.numbers.count, table.numbers.count + count, dtype=np.int32)
         self.table_of.extend(np.full(count, table_id, dtype=np.int32))
@@ -84,6 +93,8 @@ class SeriesColumns:
         number, row = len(self), table.numbers.count
         if table.key(row) != key:
             self.verbatim[number] = key
+            self._meter.add(len(key) + _VERBATIM_BYTES)
+        self._meter.add(_SERIES_BYTES + _CODE_BYTES * len(codes))
         self.table_of.append(table_id)
         self.row_of.append(row)
         table.numbers.append(number)

@@ -20,6 +20,7 @@ from dsdbd.model.digest import UInt64s, series_hashes
 from dsdbd.model.predicate import AllOf, TagPredicate
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.model.series import Series, parse_key
+from dsdbd.storage.index.accounting import KeyCaches, Meter
 from dsdbd.storage.index.bulk_tags import BulkTags
 from dsdbd.storage.index.columns import Keys, ParsedSeries, SeriesColumns, Tags
 from dsdbd.storage.index.hash_table import STEP, HashTable
@@ -29,8 +30,8 @@ from dsdbd.storage.index.select import select_rows
 
 Numbers = Int64s
 
-_CACHED_KEYS = 1 << 17
-"""Keys whose numbers are cached in a dict, for series that are written often; 40 MB with keys of 200 bytes."""
+_EMPTY_BYTES = 2_500
+"""Memory of an index without series."""
 _FEW = 16
 """Up to so many series are handled one by one, without columns."""
 
@@ -41,16 +42,21 @@ class SeriesIndex:
     Any thread may call every method. A thread that adds series waits for others that do; one that reads waits for
     nobody, and sees every series that was added before the call.
 
-    ``hash_of`` is replaced in tests only, to test different keys with equal hashes.
+    ``hash_of`` is replaced in tests only, to test different keys with equal hashes. ``meter`` gets the memory of the
+    index. ``key_caches`` limits the cache of the keys that are written often.
     """
 
-    def __init__(self, hash_of: Callable[[Any], int] = hash) -> None:
+    def __init__(
+        self, hash_of: Callable[[Any], int] = hash, meter: Meter | None = None, key_caches: KeyCaches | None = None
+    ) -> None:
+        meter = meter or Meter()
+        meter.add(_EMPTY_BYTES)
         self._hash_of = hash_of
-        self._columns = SeriesColumns(hash_of)
+        self._columns = SeriesColumns(hash_of, meter)
         self._table = HashTable()
         self._clashing: dict[bytes, int] = {}
         self._cache: dict[bytes, int] = {}
-        self._uncached = 0
+        self._key_caches = key_caches or KeyCaches()
         self._hashes: UInt64s = np.empty(0, dtype=np.uint64)
         self._adding = threading.RLock()
         self.keys = Keys(self._columns)
@@ -87,7 +93,7 @@ class SeriesIndex:
                 unknown = list(part) if len(missing) == len(part) else [part[position] for position in missing]
                 with self._adding:
                     numbers[missing] = resolved = self._resolve(unknown)
-                    self._cache_numbers(unknown, resolved)
+                    self._key_caches.add(self._cache, unknown, resolved.tolist())
             found[start : start + len(part)] = numbers
         return found
 
@@ -125,16 +131,6 @@ class SeriesIndex:
             numbers = self._add(keys, hashes, taken, groups) if new else self.numbers(keys)
         encoded.cache_numbers(numbers, new=new)
         return numbers
-
-    def _cache_numbers(self, keys: list[bytes], numbers: Numbers) -> None:
-        """Cache keys while there is room; empty the cache when most look-ups have missed it for a while."""
-        if len(self._cache) + len(keys) > _CACHED_KEYS:
-            self._uncached += len(keys)
-            if self._uncached < 4 * _CACHED_KEYS:
-                return
-            self._uncached = 0
-            self._cache = {}
-        self._cache.update(zip(keys, numbers.tolist(), strict=True))
 
     def _resolve(self, keys: list[bytes]) -> Numbers:
         """Numbers of keys that are not in the cache; new series are added."""

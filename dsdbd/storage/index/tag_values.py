@@ -12,6 +12,7 @@ import pyarrow.compute as pc
 
 from dsdbd.model.columns import Bools, Int32s, Int64s
 from dsdbd.model.string_dictionary import StringDictionary
+from dsdbd.storage.index.accounting import Meter
 from dsdbd.storage.index.hash_table import STEP, GrowingArray, HashTable
 
 _FEW = 1 << 12
@@ -19,6 +20,8 @@ _FEW = 1 << 12
 many."""
 _FEW_BYTES = 180
 """Memory of one of these besides its text."""
+_MANY_BYTES = 32
+"""Memory of a value in the buffer besides its text: offset, hash, slots, and rank."""
 _PATTERNS_KEPT = 8
 """Regular expressions whose matches are cached, one byte per value each, because dashboards repeat them."""
 _NO_TEXTS = StringDictionary(pa.array([], pa.large_string()))
@@ -98,7 +101,9 @@ class ValueDictionary:
     other one has.
     """
 
-    def __init__(self, hash_of: Callable[[Any], int] = hash, few: int = _FEW) -> None:
+    def __init__(self, hash_of: Callable[[Any], int] = hash, few: int = _FEW, meter: Meter | None = None) -> None:
+        self._meter = meter or Meter()
+        self._metered_bytes = self._text_bytes = 0
         self._hash_of = hash_of
         self._most_few = few
         self._codes: dict[str, int] = {}
@@ -156,6 +161,7 @@ class ValueDictionary:
                 self._leave_few()
         else:
             self._many.add(text)
+        self._update_meter(len(text))
         return code
 
     def add_all(self, values: Any) -> Int32s:
@@ -163,8 +169,17 @@ class ValueDictionary:
         codes = np.empty(len(values), dtype=np.int32)
         for start in range(0, len(values), STEP):
             part = values[start : start + STEP]
-            codes[start : start + len(part)] = self._add_part(part)
+            before = len(self)
+            codes[start : start + len(part)] = found = self._add_part(part)
+            if len(self) > before:
+                self._update_meter(int(np.diff(string_buffers(part)[0])[found >= before].sum()))
         return codes
+
+    def _update_meter(self, new_text_bytes: int) -> None:
+        self._text_bytes += new_text_bytes
+        size_bytes = self._text_bytes + len(self) * (_FEW_BYTES if self._many is None else _MANY_BYTES)
+        self._meter.add(size_bytes - self._metered_bytes)
+        self._metered_bytes = size_bytes
 
     def _add_part(self, values: Any) -> Int32s:
         many = self._many

@@ -40,6 +40,10 @@ class ShardFields:
         known = self._known
         return [number for number in self._numbers.of(measurement) if known[number // _STEP]]
 
+    def places(self) -> Int64s:
+        """Return the positions in the catalog of all fields that the shard has."""
+        return self._known.places()
+
     def fix_type(self, measurement: str, key: str, field_type: FieldType) -> FieldType:
         """The type of a field, which is the given one if it is new."""
         types = self.of(measurement)

@@ -37,7 +37,7 @@ class JoinedValues:
 
     def __init__(self, catalog: SeriesCatalog, table: ValueTable) -> None:
         """``table``: in order."""
-        self._catalog = catalog
+        self.catalog = catalog
         starts = table.starts()
         columns = table.column[starts]
         self._bounds: Int64s = np.append(starts, len(table))
@@ -77,7 +77,7 @@ class JoinedValues:
         inside: Bools = np.zeros(len(self), np.bool_)
         for first, end in joined_spans(spans):
             inside |= (self._time_ns >= first) & (self._time_ns < end)
-        return JoinedValues(self._catalog, self.table().take(inside).without_unused_texts())
+        return JoinedValues(self.catalog, self.table().take(inside).without_unused_texts())
 
     # --- one measurement
 
@@ -86,7 +86,7 @@ class JoinedValues:
 
     def _places(self, measurement: str) -> list[int]:
         """The fields of a measurement."""
-        numbers = np.array(self._catalog.fields.of(measurement), np.int64)
+        numbers = np.array(self.catalog.fields.of(measurement), np.int64)
         at = self._fields.searchsorted(numbers)
         at = at[at < len(self._fields)]
         return [place for place in np.unique(at).tolist() if self._name_of[place] == self._codes.get(measurement)]
@@ -139,7 +139,7 @@ class JoinedValues:
     @cached_property
     def series(self) -> JoinedSeries:
         """The series of all measurements."""
-        return JoinedSeries(self._catalog, self.names, self._name_of_run, self._series)
+        return JoinedSeries(self.catalog, self.names, self._name_of_run, self._series)
 
     @cached_property
     def _name_of_run(self) -> Int64s:

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import threading
 from collections import OrderedDict
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 import msgspec
 
 from dsdbd.model.scan import MeasurementSummary
+from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.reading.settled_rows import SettledRows
 from dsdbd.storage.reading.value_cache import ValueCache
 from dsdbd.storage.scan.block_reader import ScanSource
@@ -37,7 +38,7 @@ class CachedMeasurement(msgspec.Struct):
 
 
 class MeasurementCache:
-    """The measurements that were used last, by name and ids of the shards; any thread may call every method.
+    """The measurements that were used last, by name and the IDs of the catalog and the shards. Thread-safe.
 
     ``values``: those of all small measurements, which the entries of these are made of.
     """
@@ -69,6 +70,16 @@ class MeasurementCache:
         if known is None or known[:2] != (shards, changes):
             known = self._names = shards, changes, find()
         return known[2]
+
+    def keep_current(self, catalogs: Mapping[int, SeriesCatalog]) -> None:
+        """Forget what is cached for shards that were removed or moved to another catalog. ``catalogs``: by shard ID."""
+        self.values.keep_current(catalogs)
+        with self._lock:
+            ids = {shard_id: catalog.id for shard_id, catalog in catalogs.items()}
+            sets = {key[1] for key in self._entries}
+            stale = {one for one in sets if any(ids.get(shard_id) != one[0] for shard_id in one[1:])}
+            for key in [key for key in self._entries if key[1] in stale]:
+                self._forget(self._entries.pop(key))
 
     def keep_rows(self, entry: CachedMeasurement, rows: ScanSource) -> None:
         """Add the rows to an entry; the entries that were not used for longest are evicted."""

@@ -12,6 +12,7 @@ import numpy as np
 from dsdbd.model.columns import Bools
 from dsdbd.storage.blocks.value_table import fields_of
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
+from dsdbd.storage.shard.schema import ShardSchema
 from dsdbd.storage.shard.shard import Shard
 
 _QUICK_S = 0.02
@@ -73,16 +74,16 @@ def count_series(shards: Iterable[Shard]) -> SeriesCounts:
     Old shards that were not read since the start do not count: no file is opened for a number. Takes milliseconds where
     there are thousands of measurements, so use it in a thread. Raises OSError.
     """
-    by_catalog: dict[SeriesCatalog, list[Shard]] = defaultdict(list)
-    for shard in shards:
-        if shard.state.loaded:
-            by_catalog[shard.state.catalog].append(shard)
+    by_catalog: dict[SeriesCatalog, list[ShardSchema]] = defaultdict(list)
+    for schema in [shard.schema for shard in shards]:
+        if schema.state.loaded:
+            by_catalog[schema.state.catalog].append(schema)
     names: set[str] = set()
     series = 0
     for catalog, some in by_catalog.items():
-        here = set().union(*(shard.schema.measurements() for shard in some))
+        here = set().union(*(schema.measurements() for schema in some))
         names |= here
-        held = [shard.schema.series_of_values() for shard in some]
+        held = [schema.series_of_values() for schema in some]
         others = set().union(*(with_tables for _, with_tables in held))
         values = np.unique(np.concatenate([numbers for numbers, _ in held]))
         apart = [catalog.fields.measurement(name) for name in others]
@@ -91,18 +92,18 @@ def count_series(shards: Iterable[Shard]) -> SeriesCounts:
     return SeriesCounts(len(names), series)
 
 
-def _distinct_series(known: int, name: str, shards: Sequence[Shard]) -> int:
+def _distinct_series(known: int, name: str, schemas: Sequence[ShardSchema]) -> int:
     """How many series of a measurement that has points the shards have, of ``known`` ones that any ever had."""
     if known <= 1:
         return 1
     found = []
-    for shard in shards:
-        with shard.state.lock:
-            if (measurement := shard.state.find(name)) is not None:
-                found.append((shard, measurement))
+    for schema in schemas:
+        with schema.state.lock:
+            if (measurement := schema.state.find(name)) is not None:
+                found.append((schema, measurement))
     if not any(one.deleted_from for _, one in found) and any(one.series.count == known for _, one in found):
         return known
-    masks = [shard.schema.live_series(name) if one.deleted_from else one.series.mask() for shard, one in found]
+    masks = [schema.live_series(name) if one.deleted_from else one.series.mask() for schema, one in found]
     union: Bools = np.zeros(max(map(len, masks), default=0), dtype=np.bool_)
     for mask in masks:
         union[: len(mask)] |= mask

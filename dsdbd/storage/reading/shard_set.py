@@ -41,10 +41,10 @@ class ShardSet:
     def __init__(
         self, spans: Sequence[ShardSpan], cache: MeasurementCache | None = None, ids: tuple[int, ...] = ()
     ) -> None:
-        """Use ``group``, unless all shards are known to share a catalog; ``ids``: of the shards, if known."""
+        """Use ``group``, unless all shards are known to share a catalog; ``ids``: of the catalog and the shards."""
         self.spans = spans
         self._cache = cache
-        self._ids = ids or tuple([span.shard.shard_id for span in spans])
+        self._ids = ids or (*(span.state.catalog.id for span in spans[:1]), *(span.shard_id for span in spans))
         self._found: tuple[list[JoinedShards], list[ShardSpan]] | None = None
         self._is_complete = False
         self._is_joining = False
@@ -54,7 +54,7 @@ class ShardSet:
         """Sets of shards with the same catalog."""
         by_catalog: dict[SeriesCatalog, list[ShardSpan]] = {}
         for span in spans:
-            by_catalog.setdefault(span.shard.state.catalog, []).append(span)
+            by_catalog.setdefault(span.state.catalog, []).append(span)
         return [ShardSet(group, cache) for group in by_catalog.values()]
 
     def renewed(self) -> ShardSet:
@@ -94,20 +94,23 @@ class ShardSet:
     def _apart(self, tables: Sequence[JoinedShards], measurement: str) -> list[ShardSpan]:
         """The shards of joined values that have a measurement elsewhere."""
         ids = {shard_id for table in tables for shard_id in table.apart.get(measurement, ())}
-        return [span for span in self.spans if span.shard.shard_id in ids] if ids else []
+        return [span for span in self.spans if span.shard_id in ids] if ids else []
+
+    def changes(self) -> tuple[int, ...]:
+        """Return a value that differs after any change to the rows of the shards."""
+        return (*self._ids[:1], *[span.state.changes for span in self.spans])
 
     def measurements(self) -> list[str]:
         """Names of the measurements that have points, sorted; not to be changed."""
         if self._cache is None:
             return self._measurements()
         # Read before the names: a change meanwhile makes the next caller find them again.
-        changes = tuple(span.shard.changes for span in self.spans)
-        return self._cache.names(self._ids, changes, self._measurements)
+        return self._cache.names(self._ids, self.changes(), self._measurements)
 
     def _measurements(self) -> list[str]:
         names: set[str] = set()
         for span in self.spans:
-            names |= span.shard.schema.measurements()
+            names |= span.schema.measurements()
         return sorted(names)
 
     def summary(self, measurement: str) -> MeasurementSummary:
@@ -124,13 +127,11 @@ class ShardSet:
         self, measurement: str, tables: Sequence[JoinedValues], spans: Sequence[ShardSpan]
     ) -> MeasurementSummary:
         parts = [table.summary(measurement) for table in tables]
-        shared = [(span, span.shard.schema.only_shared(measurement)) for span in spans]
-        parts += [
-            one for span, files in shared if files is None and (one := span.shard.schema.summary(measurement)).fields
-        ]
+        shared = [(span, span.schema.only_shared(measurement)) for span in spans]
+        parts += [one for span, files in shared if files is None and (one := span.schema.summary(measurement)).fields]
         together = [files for _, files in shared if files]
         if together:
-            one = summary_of_shared(measurement, self.spans[0].shard.state.catalog, together)
+            one = summary_of_shared(measurement, self.spans[0].state.catalog, together)
             parts += [one] if one.fields else []
         if len(parts) == 1 and not has_changed_types(parts[0].fields):
             return parts[0]
@@ -161,7 +162,7 @@ class ShardSet:
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
         """Series that match the predicate and have a row; none for an unknown measurement."""
         live = self._live_series(measurement)  # first, because it opens the shards
-        known = self.spans[0].shard.state.catalog.find(measurement)
+        known = self.spans[0].state.catalog.find(measurement)
         if known is None:
             return SeriesSet.of(measurement, [])
         index = known.index
@@ -191,7 +192,7 @@ class ShardSet:
         tables, spans = self._parts(measurement)
         live: Bools = np.zeros(0, dtype=np.bool_)
         for span in spans:
-            mask = span.shard.schema.live_series(measurement)
+            mask = span.schema.live_series(measurement)
             if len(mask) > len(live):
                 live, mask = mask.copy(), live
             live[: len(mask)] |= mask
@@ -216,10 +217,10 @@ class ShardSet:
                     self._cache_rows(entry, measurement)
             return None if entry.rows is None else self._settle_block(entry, measurement)
         # Read before the blocks are found: a change meanwhile makes the next caller find them again.
-        files = tuple([span.shard.state.file_changes for span in self.spans])
+        files = tuple([span.state.file_changes for span in self.spans])
         if entry.settled is not None and entry.settled[0] == files:
             return entry.settled[1]
-        found = settled_rows([span.shard.state for span in self.spans], measurement)
+        found = settled_rows([span.state for span in self.spans], measurement)
         assert self._cache is not None, "the entry is of a cache"
         self._cache.keep_settled(entry, files, found)
         return found
@@ -241,7 +242,7 @@ class ShardSet:
 
     def _settle_block(self, entry: CachedMeasurement, measurement: str) -> SettledRows | None:
         if entry.settled is None and entry.rows is not None:
-            known = self.spans[0].shard.state.catalog.entry(measurement)
+            known = self.spans[0].state.catalog.entry(measurement)
             entry.settled = (), SettledRows(measurement, known, [entry.rows], entry.rows.block.fields)
         return None if entry.settled is None else entry.settled[1]
 
@@ -260,8 +261,8 @@ class ShardSet:
     def _has_changed_types(self, measurement: str) -> bool:
         """Whether a field may have values of several types; a summary takes longer than this."""
         for span in self.spans:
-            span.shard.state.load()
-        fields = self.spans[0].shard.state.catalog.fields
+            span.state.load()
+        fields = self.spans[0].state.catalog.fields
         return has_changed_types(fields.field(number).key for number in fields.of(measurement))
 
     def _scan(self, request: ScanRequest) -> Iterator[Piece]:
@@ -270,7 +271,7 @@ class ShardSet:
             self._joined()
             if entry.rows is None and not self._is_joining:
                 self._cache_rows(entry, request.measurement)
-            known = self.spans[0].shard.state.catalog.find(request.measurement)
+            known = self.spans[0].state.catalog.find(request.measurement)
             if entry.rows is not None and known is not None:
                 types = {key: kind for key, kind in entry.rows.block.fields.items() if key in request.fields}
                 if types or not request.only_with_values:
@@ -279,19 +280,19 @@ class ShardSet:
         if request.edge is not None and request.edge.newest and len(self.spans) >= _MANY_SHARDS:
             yield from self._scan_newest(request, request.edge.count)
         else:
-            yield from scan_shards([span.shard.state for span in self.spans], request)
+            yield from scan_shards([span.state for span in self.spans], request)
 
     def _scan_newest(self, request: ScanRequest, count: int) -> Iterator[Piece]:
         """The newest shards first, until each series has ``count`` rows."""
-        known = self.spans[0].shard.state.catalog.find(request.measurement)
+        known = self.spans[0].state.catalog.find(request.measurement)
         if known is None:
             return
         left = list(self.spans)
         # The catalog must know the series that only older shards have, or the scan would stop without them.
         for span in left:
-            if span.shard.state.has_unnumbered_series(request.measurement):
+            if span.state.has_unnumbered_series(request.measurement):
                 check_may_read()
-                span.shard.state.number_series(request.measurement)
+                span.state.number_series(request.measurement)
         wanted = np.arange(len(known)) if request.predicate == EVERY_SERIES else known.index.select(request.predicate)
         found = np.zeros(len(known), np.int64)
         step = 1
@@ -300,7 +301,7 @@ class ShardSet:
             since = sorted({span.start_ns for span in left}, reverse=True)[:step][-1]
             newest = [span for span in left if span.start_ns >= since]
             left = [span for span in left if span.start_ns < since]
-            for piece in scan_shards([span.shard.state for span in newest], request):
+            for piece in scan_shards([span.state for span in newest], request):
                 numbers = piece.series.numbers[piece.run_series]
                 found = np.append(found, np.zeros(max(0, int(numbers.max()) + 1 - len(found)), np.int64))
                 np.add.at(found, numbers, piece.run_lengths())
@@ -336,7 +337,7 @@ class ShardSet:
     def _known(self, measurement: str) -> CachedMeasurement | None:
         if self._cache is None:
             return None
-        known = self.spans[0].shard.state.catalog.find(measurement)
+        known = self.spans[0].state.catalog.find(measurement)
         return None if known is None else self._cache.entry(measurement, self._ids, known.rows_changed)
 
     def _cache_rows(self, entry: CachedMeasurement, measurement: str) -> None:
@@ -351,7 +352,7 @@ class ShardSet:
             request = ScanRequest(
                 measurement=measurement, predicate=EVERY_SERIES, min_ns=MIN_NS, max_ns=MAX_NS, fields=list(fields)
             )
-            found += [_rows_of(piece) for piece in scan_shards([span.shard.state for span in spans], request)]
+            found += [_rows_of(piece) for piece in scan_shards([span.state for span in spans], request)]
         if not found or any(column.type is not fields[key] for rows in found for key, column in rows.fields.items()):
             return
         if len(found) == 1:

@@ -10,11 +10,13 @@ from collections.abc import Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from typing import NamedTuple
 
-from dsdbd.errors import CorruptData
+from dsdbd.errors import DSDBError
 from dsdbd.storage.blocks.value_table import concat_values
+from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.reading.joined_values import VALUE_BYTES, JoinedValues, joined_spans
 from dsdbd.storage.shard.shard import Shard
+from dsdbd.storage.shard.state import ShardState
 
 _MAX_BYTES = 128 << 20
 """Some seven million values; those of a household in ten years are three. What does not fit is read measurement by
@@ -27,12 +29,20 @@ _MANY_TABLES = 4
 """So many tables become one."""
 
 
-class ShardSpan(NamedTuple):
-    """A shard, and the times of its shard group from ``start_ns`` up to, not including, ``end_ns``."""
+class ShardSpan:
+    """A shard, and the time range of its shard group from ``start_ns`` up to, not including, ``end_ns``.
 
-    shard: Shard
-    start_ns: int = -(1 << 63)
-    end_ns: int = (1 << 63) - 1
+    ``state`` and ``schema`` are fixed when the span is created, so that a query uses one catalog throughout.
+    """
+
+    __slots__ = ("end_ns", "schema", "shard_id", "start_ns", "state")
+
+    def __init__(self, shard: Shard, start_ns: int = -(1 << 63), end_ns: int = (1 << 63) - 1) -> None:
+        self.shard_id = shard.shard_id
+        self.schema = shard.schema
+        self.state = self.schema.state
+        self.start_ns = start_ns
+        self.end_ns = end_ns
 
 
 class _Contents(NamedTuple):
@@ -108,10 +118,10 @@ class ValueCache:
         check_may_read()
         for span in missing:
             # Only a shard that is open tells how many values it has.
-            span.shard.load()
-        if _joined_bytes(found) + _small_bytes(missing[-1].shard) > self._max_bytes:
+            span.state.load()
+        if _joined_bytes(found) + _small_bytes(missing[-1].state) > self._max_bytes:
             return found, missing, False
-        if sum(_small_bytes(span.shard) for span in missing) <= _FEW_BYTES:
+        if sum(_small_bytes(span.state) for span in missing) <= _FEW_BYTES:
             return *self.find(spans, least), False
         with self._lock:
             if self._thread is None and not self._is_closed.is_set():
@@ -122,7 +132,7 @@ class ValueCache:
     def _join_gently(self, spans: Sequence[ShardSpan]) -> None:
         self._is_closed.wait(_FIRST_REST_S)
         # The question that needs an unreadable file reports it.
-        with contextlib.suppress(OSError, CorruptData), self._joining:
+        with contextlib.suppress(OSError, DSDBError), self._joining:
             found, missing = self._known(spans)
             if missing:
                 self._join(found, missing, gently=True)
@@ -137,15 +147,20 @@ class ValueCache:
         if thread is not None:
             thread.join()
 
-    def drop(self, shards: AbstractSet[int]) -> None:
-        """Forget what shards had that were removed."""
+    def keep_current(self, catalogs: Mapping[int, SeriesCatalog]) -> None:
+        """Forget the tables of shards that were removed or moved to another catalog. ``catalogs``: by shard ID."""
         with self._lock:
-            self._tables = [table for table in self._tables if table.shards.keys().isdisjoint(shards)]
+            self._tables = [
+                table
+                for table in self._tables
+                if all(catalogs.get(shard_id) is table.values.catalog for shard_id in table.shards)
+            ]
 
     def _known(self, spans: Sequence[ShardSpan]) -> tuple[list[JoinedShards], list[ShardSpan]]:
-        changes = {span.shard.shard_id: span.shard.changes for span in spans}
+        changes = {span.shard_id: span.state.changes for span in spans}
         with self._lock:
             tables = [table for table in self._tables if not table.shards.keys().isdisjoint(changes)]
+        tables = [table for table in tables if table.values.catalog is spans[0].state.catalog]
         found, left = [], set(changes)
         # Those that need no cut come first.
         for table in sorted(tables, key=lambda one: not one.shards.keys() <= changes.keys()):
@@ -161,7 +176,7 @@ class ValueCache:
             if table.shards:
                 found.append(table)
                 left -= table.shards.keys()
-        return found, [span for span in spans if span.shard.shard_id in left]
+        return found, [span for span in spans if span.shard_id in left]
 
     def _replace(self, old: Sequence[JoinedShards], new: JoinedShards) -> None:
         """Add a table in place of others; the oldest go when there is too much."""
@@ -183,22 +198,23 @@ class ValueCache:
         shards = {shard_id: one for table in together for shard_id, one in table.shards.items()}
         left = list(missing)
         while left and not self._is_closed.is_set():
-            shard, first_ns, end_ns = left[-1]
+            span = left[-1]
             began_s = time.monotonic()
-            shard.load()
-            size_bytes += _small_bytes(shard)
+            span.state.load()
+            size_bytes += _small_bytes(span.state)
             if size_bytes > self._max_bytes:
                 break
-            changes = shard.changes  # before the values: a write meanwhile makes the next caller read them again
-            small = shard.state.small_values()
+            changes = span.state.changes  # before the values: a write meanwhile makes the next caller read them again
+            small = span.state.small_values()
             parts.append(small.values)
-            shards[shard.shard_id] = _Contents(changes, (first_ns, end_ns), small.apart & shard.schema.measurements())
+            apart = small.apart & span.schema.measurements()
+            shards[span.shard_id] = _Contents(changes, (span.start_ns, span.end_ns), apart)
             left.pop()
             if gently and not self._is_awaited:
                 self._is_closed.wait(time.monotonic() - began_s)
         if len(left) == len(missing):
             return found, left
-        catalog = missing[0].shard.state.catalog
+        catalog = missing[0].state.catalog
         values = JoinedValues(catalog, concat_values(parts[::-1]).in_order().without_unused_texts())
         joined = JoinedShards(values, shards)
         self._replace(together, joined)
@@ -209,7 +225,7 @@ def _joined_bytes(tables: Sequence[JoinedShards]) -> int:
     return sum(table.values.size_bytes for table in tables)
 
 
-def _small_bytes(shard: Shard) -> int:
+def _small_bytes(state: ShardState) -> int:
     """About the memory that the values of the small measurements of a shard take."""
-    values: int = sum(file.values for file in shard.state.shared)
-    return shard.state.head_bytes + VALUE_BYTES * values
+    values: int = sum(file.values for file in state.shared)
+    return state.head_bytes + VALUE_BYTES * values

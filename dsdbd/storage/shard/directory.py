@@ -20,6 +20,7 @@ from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.tombstone import Tombstone, decode_tombstone_file, encode_tombstones
 from dsdbd.storage.blocks.value_table import ValueTable
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
+from dsdbd.storage.catalog.series_memory import SeriesMemory
 from dsdbd.storage.measurement.column_names import name_columns, number_columns
 from dsdbd.storage.path_names import escape_name
 from dsdbd.storage.problems import CORRUPT_DIR, FileProblem, Quarantined, quarantined_in
@@ -30,6 +31,7 @@ from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment, write_shared_segment
 from dsdbd.storage.segment.writer import write_segment
 from dsdbd.storage.settings import ShardKey, StoreSettings
+from dsdbd.storage.shard.generations import FileRef
 from dsdbd.storage.wal.checkpoint import remove_checkpoint
 from dsdbd.system import durable_files
 from dsdbd.system.free_space import reserve_of, space_of
@@ -127,6 +129,20 @@ def removed_on_failure(path: Path) -> Iterator[None]:
         raise
 
 
+def _open_all(
+    files: Iterable[FileRef],
+    open_file: Callable[[Path, int, int], _File],
+    on_damage: Callable[[Path, CorruptData], None],
+) -> list[_File]:
+    opened = []
+    for file in files:
+        try:
+            opened.append(open_file(*file))
+        except CorruptData as error:
+            on_damage(file.path, error)
+    return opened
+
+
 class ShardResources(msgspec.Struct, frozen=True):
     """Settings, cache and callbacks that all shards of a store share.
 
@@ -139,6 +155,7 @@ class ShardResources(msgspec.Struct, frozen=True):
     on_problem: Callable[[str], None]
     on_damaged: Callable[[int], None] = lambda _: None
     file_format: Callable[[], int] = lambda: FORMAT
+    series_memory: SeriesMemory | None = None
 
 
 class ShardDirectory:
@@ -177,6 +194,16 @@ class ShardDirectory:
         """Open every shared segment; damaged files are quarantined. Raises OSError."""
         return self._load_files(self.path / SHARED_DIR, self.open_shared, self._open_alone)
 
+    def reopen(self, files: Iterable[FileRef], on_damage: Callable[[Path, CorruptData], None]) -> list[Segment]:
+        """Open segments that were open before. Raises OSError."""
+        return _open_all(files, self.open, on_damage)
+
+    def reopen_shared(
+        self, files: Iterable[FileRef], on_damage: Callable[[Path, CorruptData], None]
+    ) -> list[SharedSegment]:
+        """Open shared segments that were open before. Raises OSError."""
+        return _open_all(files, self._open_alone, on_damage)
+
     def _load_files(
         self,
         directory: Path,
@@ -199,12 +226,8 @@ class ShardDirectory:
         files = {numbers: path for path in paths if (numbers := parse_segment_name(path.name)) is not None}
         if len(files) == 1 and open_alone is not None:
             open_file = open_alone
-        segments: dict[tuple[int, int], _File] = {}
-        for numbers, path in files.items():
-            try:
-                segments[numbers] = open_file(path, *numbers)
-            except CorruptData as error:
-                self.quarantine(path, error)
+        opened = _open_all([FileRef(path, *numbers) for numbers, path in files.items()], open_file, self.quarantine)
+        segments = {(segment.low, segment.high): segment for segment in opened}
         # After a merge the merged files go only once the new one has proved readable.
         for numbers in superseded(segments):
             segment = segments.pop(numbers)

@@ -52,8 +52,18 @@ class PinnedFiles(NamedTuple):
 class FileExchange:
     """Segment files of one shard, going out and coming in; every method may be called from any thread."""
 
-    def __init__(self, state: ShardState) -> None:
-        self._state = state
+    def __init__(self, current_state: Callable[[], ShardState]) -> None:
+        self._current_state = current_state
+
+    @contextlib.contextmanager
+    def _locked_state(self) -> Iterator[ShardState]:
+        """Yield the current state, loaded and with the lock of its files. Raises ShardUnavailable, OSError."""
+        with self._current_state().files_lock:
+            state = self._current_state()
+            state.load(is_required=True)
+            if state.dropped:
+                raise ShardUnavailable(f"shard {state.shard_id} was removed; nothing can be added to it")
+            yield state
 
     @contextlib.contextmanager
     def pinned_files(self) -> Iterator[PinnedFiles]:
@@ -62,8 +72,8 @@ class FileExchange:
         Only when the whole shard is removed the files go earlier: reading then raises FileNotFoundError. Raises
         OSError.
         """
-        state = self._state
-        state.load()
+        state = self._current_state()
+        state.load(is_required=True)
         with state.lock:
             found = [(one, segment) for one in state.made.values() for segment in one.segments]
             segments = state.files()
@@ -94,15 +104,11 @@ class FileExchange:
         ``ranges``: of the digests that replicas compare; that of the file is known from then on. All of the file is
         read once for this, unless ``sums`` has it: these are of a file of the same bytes, which the caller has checked.
         """
-        state = self._state
         if not measurement:
             self._adopt_shared(path)
             return
         checked = _check_file(path, measurement, ranges, sums if sums is not None and sums.ranges == ranges else None)
-        with state.files_lock:
-            state.load()
-            if state.dropped:
-                raise ShardUnavailable(f"shard {state.shard_id} was removed; nothing can be added to it")
+        with self._locked_state() as state:
             with state.lock:
                 known = state.measurement(measurement)
                 number = known.take_number()
@@ -122,6 +128,7 @@ class FileExchange:
                 # Another object when the measurement was deleted meanwhile.
                 known = state.measurement(measurement)
                 known.add(segment)
+                state.is_numbered = False
                 known.ranges = ranges
                 if checked is not None and known.counts_entirely(segment, state.tombstones.of(measurement)):
                     known.sums[segment] = checked
@@ -129,14 +136,10 @@ class FileExchange:
 
     def _adopt_shared(self, path: Path) -> None:
         """As ``adopt`` for a shared segment; all of it is read once."""
-        state = self._state
-        with contextlib.closing(SharedSegment(path, 0, 0)) as arrived:
-            arrived.number_columns(lambda table: number_columns(table, state.catalog))
-            arrived.read()
-        with state.files_lock:
-            state.load()
-            if state.dropped:
-                raise ShardUnavailable(f"shard {state.shard_id} was removed; nothing can be added to it")
+        with self._locked_state() as state:
+            with contextlib.closing(SharedSegment(path, 0, 0)) as arrived:
+                arrived.number_columns(lambda table: number_columns(table, state.catalog))
+                arrived.read()
             number = max((file.high for file in state.shared), default=0) + 1
             deleted_from = {one.measurement for one in state.tombstones.all}
             found = [SharedRows.find(arrived, name, state.catalog.fields) for name in deleted_from]
@@ -149,6 +152,7 @@ class FileExchange:
             with state.lock:
                 state.add_shared(file)
                 state.mark_fields_changed(file.fields)
+            state.update_meter()
 
     def _move_in(self, path: Path, target: Path, number: int, open_file: Callable[[Path, int, int], _File]) -> _File:
         path.rename(target)

@@ -34,11 +34,8 @@ class HeadFlusher:
         thousands.
         """
         written, state = 0, self._state
-        with state.lock:
-            if not state.heads():
-                return 0  # a stop asks all shards, of which most were never read
         with state.files_lock:
-            state.load()
+            state.load(is_required=True)
             with state.lock:
                 if state.head is not None:
                     state.frozen.append(state.head)

@@ -42,7 +42,7 @@ class SegmentMerger:
         state, merges = self._state, 0
         throttle = self._until_dropped(throttle)
         with state.merge_lock:
-            state.load()
+            state.load(is_required=True)
             for name in list(state.made):
                 while not state.dropped and self._merge_once(name, throttle, full):
                     merges += 1
@@ -67,7 +67,7 @@ class SegmentMerger:
         state, purged = self._state, 0
         throttle = self._until_dropped(throttle)
         with state.merge_lock:
-            state.load()
+            state.load(is_required=True)
             if any(one.version < horizon and SHARED_NUMBERS in one.files for one in state.tombstones.all):
                 with state.files_lock:
                     self._shared.purge()
@@ -98,7 +98,7 @@ class SegmentMerger:
             measurement = state.measurement(name)
         if not self._has_room(measurement, segments):
             return False
-        state.number_series(name)
+        state.number_series(name, is_required=True)
         with state.lock:
             if any(segment.run_series is None or segment not in measurement.segments for segment in segments):
                 return False

@@ -44,7 +44,6 @@ class Replica:
         self.shard = shard
         self.start_ns = start_ns
         self.end_ns = end_ns
-        self._state = shard.state
         self._on_new_file = on_new_file
         self._ranges = TimeRanges(start_ns, end_ns)
 
@@ -84,16 +83,17 @@ class Replica:
 
     def measurements(self) -> list[str]:
         """Every measurement of which the shard may hold rows."""
-        self._state.load()
-        with self._state.lock:
-            return self._state.names()
+        state = self.shard.state
+        state.load(is_required=True)
+        with state.lock:
+            return state.names()
 
     def _small_digests(
         self, min_ns: int, max_ns: int, below: int | None, since: int | None, coordinator: int
     ) -> SmallDigests:
         """Digests of the small measurements; remembered where all of their values count."""
-        state, known = self._state, self.shard.small_digests
-        changes = state.changes
+        state = self.shard.state
+        known, changes = state.small_digests, state.changes
         if known is not None:
             if since is None and known.answers(changes, self._ranges, min_ns, max_ns, below):
                 return known
@@ -114,7 +114,7 @@ class Replica:
         low, high = int(every.time_ns.min(initial=MAX_NS)), int(every.time_ns.max(initial=MIN_NS))
         found = SmallDigests(changes, self._ranges, newest, low, high, grids, apart)
         if since is None and chosen.all():
-            self.shard.small_digests = found
+            state.small_digests = found
         return found
 
     def _digest(self, name: str, min_ns: int, max_ns: int, below: int | None) -> Grid | None:
@@ -133,9 +133,10 @@ class Replica:
 
     def _cached_digest(self, name: str) -> tuple[CachedDigest | None, int]:
         """The last digest of all rows of a measurement, and its count of changes now."""
-        with self._state.lock:
-            measurement = self._state.find(name)
-            return (None, 0) if measurement is None else (measurement.digest, self._state.last_change(measurement))
+        state = self.shard.state
+        with state.lock:
+            measurement = state.find(name)
+            return (None, 0) if measurement is None else (measurement.digest, state.last_change(measurement))
 
     def _from_snapshot(
         self,
@@ -149,16 +150,17 @@ class Replica:
 
         ``below``: it needs no row of that version or a newer one.
         """
-        while not self._state.dropped:
-            with open_snapshot(self._state, name, min_ns, max_ns, below) as snapshot:
+        state = self.shard.state
+        while not state.dropped:
+            with open_snapshot(state, name, min_ns, max_ns, below) as snapshot:
                 if snapshot is None:
                     return None
                 try:
                     return work(snapshot)
                 except DamagedBlock as error:
-                    self._state.quarantine(snapshot.measurement, error)
+                    state.quarantine(snapshot.measurement, error)
                 except FileNotFoundError:
-                    if not self._state.dropped:
+                    if not state.dropped:
                         raise
         return None
 
@@ -184,7 +186,8 @@ class Replica:
         low, high = max(min_ns, chosen.min_ns), min(max_ns, chosen.max_ns)
         if low > high:
             return
-        with open_snapshot(self._state, measurement, low, high) as snapshot:
+        state = self.shard.state
+        with open_snapshot(state, measurement, low, high) as snapshot:
             if snapshot is None:
                 return
             try:
@@ -193,7 +196,7 @@ class Replica:
                 found = (chosen.rows(rows, hashes) for rows in snapshot.scan.read_all(chosen.series(hashes), sources))
                 yield from export_pieces(measurement, snapshot.measurement.index.keys, found)
             except DamagedBlock as error:
-                self._state.quarantine(snapshot.measurement, error)
+                state.quarantine(snapshot.measurement, error)
                 raise ShardUnavailable(
                     f"{error.message}; it was found while shard {self.shard.shard_id} was read; read again"
                 ) from error
@@ -209,13 +212,14 @@ class Replica:
         if not len(points):
             return None
         low, high = int(points.time_ns.min()), int(points.time_ns.max())
-        while not self._state.dropped:
-            with open_snapshot(self._state, points.measurement, low, high) as snapshot:
+        state = self.shard.state
+        while not state.dropped:
+            with open_snapshot(state, points.measurement, low, high) as snapshot:
                 try:
                     rows = np.flatnonzero(self._are_missing(points, versions, snapshot))
                 except DamagedBlock as error:
                     assert snapshot is not None, "a damaged block belongs to a snapshot"
-                    self._state.quarantine(snapshot.measurement, error)
+                    state.quarantine(snapshot.measurement, error)
                     continue
             if not len(rows):
                 return None

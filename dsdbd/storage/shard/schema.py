@@ -34,12 +34,12 @@ class ShardSchema:
     """
 
     def __init__(self, state: ShardState) -> None:
-        self._state = state
+        self.state = state
         self._names: tuple[int, frozenset[str]] | None = None
 
     def measurements(self) -> frozenset[str]:
         """Names of measurements that have a series here."""
-        state, known = self._state, self._names
+        state, known = self.state, self._names
         state.load()
         if known is not None and known[0] == state.changes:
             return known[1]
@@ -56,7 +56,7 @@ class ShardSchema:
 
         A series is a ``column_numbers`` of the numbers of its measurement and of its own.
         """
-        state, fields = self._state, self._state.catalog.fields
+        state, fields = self.state, self.state.catalog.fields
         with state.lock:
             columns, others = state.columns(), state.with_tables()
         series = np.unique(column_numbers(fields.measurements_of(fields_of(columns)), series_of(columns)))
@@ -66,13 +66,13 @@ class ShardSchema:
     def count_series(self) -> int:
         """Number of the series of all measurements."""
         series, others = self.series_of_values()
-        with self._state.lock:
-            found = [self._state.find(name) for name in others]
+        with self.state.lock:
+            found = [self.state.find(name) for name in others]
         return len(series) + sum(one.series.count for one in found if one is not None)
 
     def summary(self, name: str) -> MeasurementSummary:
         """Fields, tag keys and extent of a measurement. Raises WouldBlock inside ``nonblocking``."""
-        state, shared = self._state, self.only_shared(name)
+        state, shared = self.state, self.only_shared(name)
         if shared is not None:
             return summary_of_shared(name, state.catalog, [shared])
         with locked(state.lock):
@@ -91,7 +91,7 @@ class ShardSchema:
 
     def only_shared(self, name: str) -> Sequence[SharedSegment] | None:
         """The shared segments, where a measurement has rows in no other place; None where it may. Raises WouldBlock."""
-        state = self._state
+        state = self.state
         if not state.loaded:
             check_may_read()
             state.load()
@@ -107,7 +107,7 @@ class ShardSchema:
 
     def _live(self, name: str) -> tuple[Bools, Mapping[str, FieldType]]:
         """Return the mask of ``live_series``, and the fields that have a value which is not deleted."""
-        state = self._state
+        state = self.state
         while not state.dropped:
             state.number_series(name)
             with state.lock:
@@ -157,7 +157,7 @@ class ShardSchema:
 
     def _live_content(self, measurement: Measurement, block: Block, tombstones: MeasurementTombstones) -> LiveContent:
         """Return the series and fields of a block that still have values; cached until the tombstones change."""
-        with self._state.lock:
+        with self.state.lock:
             cached = measurement.live.get(block)
         if cached is not None and cached[0] == tombstones:
             return cached[1]
@@ -166,7 +166,7 @@ class ShardSchema:
             content = live_content(block, masks)
         except CorruptData as error:
             raise DamagedBlock(error.message, block) from error
-        with self._state.lock:
+        with self.state.lock:
             measurement.live[block] = tombstones, content
         return content
 

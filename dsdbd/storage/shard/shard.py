@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
-from collections.abc import Callable, Iterable
+import threading
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -13,7 +15,6 @@ from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.catalog.sample_values import field_numbers, values_of
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.compaction.merge import UNTHROTTLED, Throttle
-from dsdbd.storage.digest.small_digests import SmallDigests
 from dsdbd.storage.measurement.head import Head
 from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS
 from dsdbd.storage.segment.file_name import parse_segment_name
@@ -21,6 +22,7 @@ from dsdbd.storage.settings import ShardKey
 from dsdbd.storage.shard.directory import ShardResources
 from dsdbd.storage.shard.file_exchange import FileExchange
 from dsdbd.storage.shard.flush import HeadFlusher
+from dsdbd.storage.shard.generations import Generations
 from dsdbd.storage.shard.merge import SegmentMerger
 from dsdbd.storage.shard.schema import ShardSchema
 from dsdbd.storage.shard.state import ShardState
@@ -42,9 +44,9 @@ class ShardSizes(NamedTuple):
 class Shard:
     """Points of one shard; every method may be called from any thread.
 
-    ``state`` is shared by the parts; queries read shards through ``ShardSet``.
-    ``files``: exchange of segment files with other replicas. ``schema``: measurements with their fields and series.
-    ``small_digests``: the last ones of all small measurements.
+    ``state`` is shared by the parts, and ``schema`` lists its measurements, fields and series. ``move_to`` replaces
+    both, so an operation reads them only once, and an operation that changes files reads them after taking its lock.
+    Queries read shards through ``ShardSet``.
     """
 
     def __init__(
@@ -62,12 +64,14 @@ class Shard:
         self.key = key
         self.shard_id = key.shard_id
         self.directory = directory
-        self.state = ShardState(key, directory, resources, log_id, catalog or SeriesCatalog())
-        self.files = FileExchange(self.state)
+        self.state = ShardState(key, directory, resources, log_id, catalog or SeriesCatalog(), Generations())
         self.schema = ShardSchema(self.state)
-        self._flusher = HeadFlusher(self.state)
-        self._merger = SegmentMerger(self.state)
-        self.small_digests: SmallDigests | None = None
+        self.written_s = -math.inf
+        """The monotonic time of the last write, including one that was rejected because the series index is full."""
+        self.deletes = 0
+        """The number of deletes since the start."""
+        self.was_moved = False
+        """Whether ``move_to`` has unloaded the shard since the start."""
         self.writes = self.points = 0
         """Batches and points stored since the start."""
         self._sizes: tuple[object, ShardSizes] | None = None
@@ -78,7 +82,55 @@ class Shard:
 
     def load(self) -> None:
         """Read the footers of the segments, once. Damaged files are quarantined. Raises OSError."""
-        self.state.load()
+        if not self.state.loaded:
+            with self.state.files_lock:
+                self.state.load(is_required=True)
+
+    @property
+    def files(self) -> FileExchange:
+        """The exchange of segment files with other replicas."""
+        return FileExchange(lambda: self.state)
+
+    # --- the series index
+
+    def number_all_series(self, is_stopped: Callable[[], bool] = lambda: False) -> None:
+        """Add the series of all files to the catalog, even if the index is short of memory. Raises OSError."""
+        state = self.state
+        if state.is_numbered:
+            return
+        state.load(is_required=True)
+        with state.lock:
+            names = list(state.made)
+        for name in names:
+            if is_stopped() or state.dropped:
+                return
+            state.number_series(name, is_required=True)
+        state.is_numbered = True
+
+    def move_to(self, catalog: SeriesCatalog, inserting: threading.Lock, on_moved: Callable[[], None]) -> None:
+        """Flush and unload the shard, and number its series in another catalog from now on. Raises OSError.
+
+        Does nothing while the shard is being compacted.
+
+        Args:
+            catalog: The new catalog.
+            inserting: A lock that excludes ``check_types`` and ``insert``.
+            on_moved: Called before any row can change in the new state.
+
+        """
+        merge_lock = self.state.merge_lock
+        if not merge_lock.acquire(blocking=False):
+            return
+        try:
+            self.flush()  # most rows are flushed while writes continue
+            with inserting, self.state.files_lock:
+                self.flush()
+                self.state = self.state.retire(catalog)
+                self.schema = ShardSchema(self.state)
+                self.was_moved = True
+                on_moved()
+        finally:
+            merge_lock.release()
 
     # --- writes
 
@@ -112,7 +164,7 @@ class Shard:
             if state.head is None:
                 state.head = Head(wal_sequence, now_s, state.add_head_bytes, state.catalog.fields)
             state.head.logged = wal_sequence, wal_end
-            state.head.written_s = now_s
+            state.head.written_s = self.written_s = now_s
             before = state.changes
             self._add(batch, state.head, fields)
             if batch.version >= self._compared_below and not _may_have_older_rows(batch):
@@ -139,13 +191,15 @@ class Shard:
 
     def oldest_wal(self) -> int | None:
         """Number of the oldest log file that holds rows which are not in segments; None when all are."""
-        with self.state.lock:
-            return min((head.oldest_wal for head in self.state.heads()), default=None)
+        state = self.state
+        with state.lock:
+            return min((head.oldest_wal for head in state.heads()), default=None)
 
     def memory_times_s(self) -> tuple[float, float] | None:
         """Monotonic times of the first and of the last write that is in memory; None without any."""
-        with self.state.lock:
-            heads = self.state.heads()
+        state = self.state
+        with state.lock:
+            heads = state.heads()
             return (min(head.since_s for head in heads), max(head.written_s for head in heads)) if heads else None
 
     def checkpoint(self) -> Position | None:
@@ -156,9 +210,9 @@ class Shard:
 
     def delete(self, *tombstones: Tombstone) -> None:
         """Delete the rows that tombstones hide, durably; their ``files`` are found here. Raises OSError, Overloaded."""
-        state = self.state
-        state.load()
-        with state.files_lock:
+        with self.state.files_lock:
+            state = self.state
+            state.load(is_required=True)
             if state.dropped:
                 return
             names = {tombstone.measurement for tombstone in tombstones}
@@ -167,6 +221,7 @@ class Shard:
             state.tombstones.add(tombstones, state.segments(), shared)
             for name in names:
                 state.drop_deleted_rows(name)
+            self.deletes += 1
 
     def forget_deleted_series(self, measurements: Iterable[str]) -> None:
         """Forget series and field types of measurements deleted as a whole; only for the thread that inserts."""
@@ -174,8 +229,9 @@ class Shard:
 
     def tombstones(self) -> tuple[Tombstone, ...]:
         """The tombstones, without the numbers of this node's files. Raises OSError."""
-        self.state.load()
-        return self.state.tombstones.without_files()
+        state = self.state
+        state.load(is_required=True)
+        return state.tombstones.without_files()
 
     @property
     def tombstone_count(self) -> int:
@@ -188,9 +244,9 @@ class Shard:
         ``horizon``: no batch of a lower version can still arrive, from the log or from another node. The tombstones of
         a measurement stay while its directory has a segment file that the shard does not know: they do not list it.
         """
-        state = self.state
-        with state.files_lock:
-            state.load()
+        with self.state.files_lock:
+            state = self.state
+            state.load(is_required=True)
             if state.dropped:
                 return 0
             for name in {tombstone.measurement for tombstone in state.tombstones.all}:
@@ -212,36 +268,44 @@ class Shard:
 
     def flush(self, is_stopped: Callable[[int], bool] = lambda _: False) -> int:
         """Write the rows in memory to segments; see ``HeadFlusher.flush``. Raises OSError."""
-        try:
-            return self._flusher.flush(is_stopped)
-        finally:
-            self.state.file_changes += 1
+        if self.oldest_wal() is None:
+            return 0
+        with self._changing_files(self.state.files_lock) as state:
+            return HeadFlusher(state).flush(is_stopped)
 
     def merge(self, throttle: Throttle = UNTHROTTLED, *, full: bool = False) -> int:
         """Merge segments; see ``SegmentMerger.merge``. Raises OSError, CorruptData, CompactionStopped."""
-        try:
-            return self._merger.merge(throttle, full=full)
-        finally:
-            self.state.file_changes += 1
+        with self._changing_files(self.state.merge_lock) as state:
+            return SegmentMerger(state).merge(throttle, full=full)
 
     def purge(self, horizon: int, throttle: Throttle = UNTHROTTLED) -> int:
         """Rewrite segments without deleted rows; see ``SegmentMerger.purge``."""
-        try:
-            return self._merger.purge(horizon, throttle)
-        finally:
-            self.state.file_changes += 1
+        with self._changing_files(self.state.merge_lock) as state:
+            return SegmentMerger(state).purge(horizon, throttle)
+
+    @contextlib.contextmanager
+    def _changing_files(self, lock: threading.RLock) -> Iterator[ShardState]:
+        """Yield the current state, which the lock keeps from being replaced."""
+        with lock:
+            state = self.state
+            try:
+                yield state
+            finally:
+                state.file_changes += 1
+                state.update_meter()
 
     def newest_segment_s(self) -> float:
         """Unix time of the newest segment, infinity while there is none or rows are in memory."""
-        with self.state.lock:
-            if self.state.heads():
+        state = self.state
+        with state.lock:
+            if state.heads():
                 return math.inf
-            return max((one.modified_s for one in self.state.files()), default=math.inf)
+            return max((one.modified_s for one in state.files()), default=math.inf)
 
     def remove_files(self) -> None:
         """Delete the shard's directory; nothing is written to it afterwards. Raises OSError."""
         with self.state.files_lock:
-            self.state.dropped = True
+            self.state.generations.dropped = True
             durable_files.remove_tree(self.directory)
         # The disk has its space back only when no reader keeps them open.
         for segment in self.state.files():
@@ -283,7 +347,8 @@ class Shard:
 
         Files that were not opened yet stay so: their series do not count. Raises OSError.
         """
-        state, known = self.state, self._sizes
+        schema, known = self.schema, self._sizes
+        state = schema.state
         now = state.changes, state.file_changes, state.loaded
         if known is not None and known[0] == now:
             return known[1]
@@ -291,7 +356,7 @@ class Shard:
         with state.lock:
             now = state.changes, state.file_changes, state.loaded
             files = unopened or [file.size_bytes for file in state.files()]
-            measurements, series = len(state.names()), self.schema.count_series()
+            measurements, series = len(state.names()), schema.count_series()
             has_deleted = any(measurement.deleted_from for measurement in state.made.values())
         sizes = ShardSizes(len(files), sum(files), measurements, series, has_deleted)
         self._sizes = now, sizes

@@ -108,7 +108,7 @@ class SharedFlusher:
         if len(names) < 2 and not (names and self._state.shared):
             return 0
         for name in names:
-            self._state.number_series(name)
+            self._state.number_series(name, is_required=True)
         moved = {name: list(self._state.measurement(name).segments) for name in names}
         found = concat_values([one for name, segments in moved.items() for one in self._values_of(name, segments)])
         self._write(self._files_to_merge(values, []), found)

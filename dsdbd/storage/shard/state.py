@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-import contextlib
+import math
 import threading
+import time
+import weakref
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 import numpy as np
 
-from dsdbd.errors import CorruptData
+from dsdbd.errors import CorruptData, ShardUnavailable
 from dsdbd.model.columns import Int64s
 from dsdbd.model.scan import SeriesSet
 from dsdbd.storage.blocks.block import DamagedBlock
@@ -18,6 +20,8 @@ from dsdbd.storage.blocks.tombstone import DeletionMask
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values
 from dsdbd.storage.catalog.integer_map import IntegerMap
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
+from dsdbd.storage.digest.small_digests import SmallDigests
+from dsdbd.storage.index.accounting import Meter
 from dsdbd.storage.measurement.head import Head
 from dsdbd.storage.measurement.head_table import HeadTable
 from dsdbd.storage.measurement.measurement import Measurement
@@ -31,6 +35,7 @@ from dsdbd.storage.segment.reader import Segment, schema_of
 from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.settings import ShardKey
 from dsdbd.storage.shard.directory import ShardDirectory, ShardResources
+from dsdbd.storage.shard.generations import FileRef, Generations, ShardContents
 from dsdbd.storage.shard.tombstones import ShardTombstones
 
 _T = TypeVar("_T")
@@ -38,6 +43,8 @@ _FEW_VALUES = 4_096
 """Measurements with more values in dense rows are not read together with others."""
 _UNCHANGED = -1
 """Stands for the count of changes of measurements that had none since the start."""
+_MEASUREMENT_BYTES, _SEGMENT_BYTES, _RUN_BYTES, _COLUMN_BYTES = 1_500, 4_000, 56, 48
+"""Memory of a measurement in a shard, of an open segment, of each series in it, and of a column of a shared segment."""
 
 
 class SegmentSeries(NamedTuple):
@@ -80,16 +87,27 @@ class ShardState:
     ``file_changes``: grows then, and when the series of files were numbered. ``damages``: grows when files are found
     damaged, before any reader goes on without them. ``log_id``: of the log the rows come from; empty where no
     checkpoint is needed. ``dropped``: the shard was removed; files may be missing from now on. ``catalog``: numbers of
-    the series, shared with others.
+    the series, shared with others. ``meter``: the memory of the series of open files. ``is_numbered``: the series of
+    all files have been added to the catalog. ``small_digests``: the last digests of all small measurements.
     """
 
     def __init__(
-        self, key: ShardKey, path: Path, resources: ShardResources, log_id: str, catalog: SeriesCatalog
+        self,
+        key: ShardKey,
+        path: Path,
+        resources: ShardResources,
+        log_id: str,
+        catalog: SeriesCatalog,
+        generations: Generations,
     ) -> None:
+        self._key = key
+        self.generations = generations
         self.shard_id = key.shard_id
         self.catalog = catalog
         self.settings = resources.settings
-        self.directory = ShardDirectory(key, path, resources, self._report_damage, catalog)
+        # Without a reference cycle, the catalog is freed as soon as the last reader is done.
+        this = weakref.proxy(self)
+        self.directory = ShardDirectory(key, path, resources, lambda problem: this.report_damage(problem), catalog)
         self.tombstones = ShardTombstones(self.directory, key.shard_id)
         self.made: dict[str, Measurement] = {}
         self.fields = ShardFields(catalog.fields)
@@ -97,11 +115,18 @@ class ShardState:
         self.head: Head | None = None
         self.frozen: list[Head] = []
         self.lock = threading.RLock()
-        self.files_lock = threading.RLock()
-        self.merge_lock = threading.Lock()
+        self.files_lock = generations.files_lock
+        self.merge_lock = generations.merge_lock
         self.numbering_lock = threading.Lock()
         self.loaded = False
-        self.dropped = False
+        self.loaded_s = -math.inf
+        self.is_numbered = False
+        self.meter = Meter() if resources.series_memory is None else resources.series_memory.meter()
+        self.small_digests: SmallDigests | None = None
+        self._inherited: ShardContents | None = None
+        self._is_retired = False
+        self._successor: ShardState | None = None
+        """Only set if this state was retired before its files were known."""
         self.log_id = log_id
         self.head_bytes = 0
         self.changes = 0
@@ -112,21 +137,33 @@ class ShardState:
         """By the number of a measurement the count of changes at its last one, or ``_UNCHANGED``."""
         self._shared_rows: dict[str, tuple[SharedRows, ...]] = {}
 
-    def _report_damage(self, problem: str) -> None:
+    @property
+    def dropped(self) -> bool:
+        """Whether the shard was removed."""
+        return self.generations.dropped
+
+    def report_damage(self, problem: str) -> None:
+        """Count and report a corrupt file."""
         self.damages += 1
         self._resources.on_problem(problem)
         self._resources.on_damaged(self.shard_id)
 
-    def load(self) -> None:
-        """Read the footers of the segments, once. Damaged files are quarantined. Raises OSError."""
+    def load(self, *, is_required: bool = False) -> None:
+        """Read the footers of the segments, once. Corrupt files are quarantined.
+
+        Raises OSError. Raises Overloaded if the series index has no room, unless ``is_required``.
+        """
         if self.loaded:
             return
+        if not is_required:
+            self._check_room()
         with self.files_lock:
             if self.loaded:
                 return
-            segments, shared = self.directory.load(), self.directory.load_shared()
-            self.tombstones.load(segments, lambda name: any(self._rows_in(file, name) is not None for file in shared))
+            segments, shared = self._open_files()
             with self.lock:
+                for name, number in self._inherited.next_numbers.items() if self._inherited else ():
+                    self.measurement(name).next_number = number
                 for segment in segments:
                     measurement = self.measurement(segment.measurement)
                     measurement.add(segment)
@@ -137,7 +174,101 @@ class ShardState:
             for name in deleted_from:
                 self.drop_deleted_rows(name)
             self.forget_deleted_series(deleted_from)
-            self.loaded = True
+            self.update_meter()
+            self._inherited = None
+            self.loaded, self.loaded_s = True, time.monotonic()
+
+    def _open_files(self) -> tuple[list[Segment], list[SharedSegment]]:
+        """Open the segments and shared segments, and load the tombstones; needs the lock of the files."""
+        if self._successor is not None:
+            contents = self._successor.current_contents()
+            self.generations.protect(self, contents)
+            self._inherit(contents)
+            self._successor = None
+        if self._inherited is None:
+            segments, shared = self.directory.load(), self.directory.load_shared()
+            self.tombstones.load(segments, lambda name: any(self._rows_in(file, name) is not None for file in shared))
+            return segments, shared
+        if self.dropped:
+            return [], []
+        return (
+            self.directory.reopen(self._inherited.segments, self._quarantine_inherited),
+            self.directory.reopen_shared(self._inherited.shared, self._quarantine_inherited),
+        )
+
+    def _quarantine_inherited(self, path: Path, error: CorruptData) -> None:
+        self._check_may_quarantine(error)
+        self.directory.quarantine(path, error)
+        self.changes += 1
+        assert self._inherited is not None
+        # If this load fails, the next one must not look for the file.
+        self._inherited = self._inherited.without(path)
+
+    def _check_room(self) -> None:
+        if self._resources.series_memory is not None:
+            self._resources.series_memory.check_room_to_read(self.shard_id)
+
+    def update_meter(self) -> None:
+        """Measure the memory of the open files again, after they have changed."""
+        with self.lock:
+            segments = self.segments()
+            runs = sum(len(segment.run_series) for segment in segments if segment.run_series is not None)
+            self.meter.size_bytes = (
+                _MEASUREMENT_BYTES * len(self.made)
+                + _SEGMENT_BYTES * (len(segments) + len(self.shared))
+                + _RUN_BYTES * runs
+                + _COLUMN_BYTES * sum(len(file.columns) for file in self.shared)
+            )
+
+    # --- replacing the state
+
+    def retire(self, catalog: SeriesCatalog) -> ShardState:
+        """Return the successor of this state, which is not loaded and numbers its series in ``catalog``.
+
+        The caller holds ``merge_lock`` and ``files_lock``, has flushed all rows, and prevents inserts.
+        """
+        assert not self.heads(), "rows in memory use the numbers of the old catalog"
+        successor = ShardState(self._key, self.directory.path, self._resources, self.log_id, catalog, self.generations)
+        with self.lock:
+            self._is_retired = True
+            successor.changes, successor.damages = self.changes, self.damages
+            successor.file_changes = self.file_changes + 1
+            files = self.files()
+            if self.loaded or self._inherited is not None:
+                contents = self._contents()
+                self.generations.protect(self, contents)
+                successor._inherit(contents)
+            else:
+                self._successor = successor
+        for file in files:
+            file.close()
+        return successor
+
+    def _inherit(self, contents: ShardContents) -> None:
+        self._inherited = contents
+        self.tombstones.inherit(contents.tombstones)
+
+    def current_contents(self) -> ShardContents:
+        """Return the files and tombstones for a predecessor that was never loaded; needs the lock of the files."""
+        if self._inherited is None:
+            self.load(is_required=True)
+        with self.lock:
+            return self._contents()
+
+    def _contents(self) -> ShardContents:
+        if self._inherited is not None:
+            return self._inherited
+        return ShardContents(
+            [FileRef(file.path, file.low, file.high) for file in self.segments()],
+            [FileRef(file.path, file.low, file.high) for file in self.shared],
+            {name: one.next_number for name, one in self.made.items() if one.next_number > 1},
+            self.tombstones.all,
+        )
+
+    def _check_may_quarantine(self, error: CorruptData | DamagedBlock) -> None:
+        """Leave a corrupt file to the current state, which finds it when the read is retried."""
+        if self._is_retired:
+            raise ShardUnavailable(f"{error.message}; it was found while shard {self.shard_id} was read; read again")
 
     # --- measurements and their rows in memory
 
@@ -152,6 +283,7 @@ class ShardState:
                 self.fields,
                 deleted_from=bool(self.tombstones.of(name)),
             )
+            self.meter.add(_MEASUREMENT_BYTES)
         return found
 
     def find(self, name: str) -> Measurement | None:
@@ -300,6 +432,7 @@ class ShardState:
     def quarantine_shared(self, file: SharedSegment, error: CorruptData) -> None:
         """Go on without a damaged shared segment; it is moved to ``corrupt/``."""
         with self.lock:
+            self._check_may_quarantine(error)
             if file not in self.shared:
                 return
             self.damages += 1
@@ -369,14 +502,14 @@ class ShardState:
         if segment.obsolete and segment.pins == 0:
             # A crash before this leaves a file whose numbers lie inside another's; the next load removes it.
             segment.close()
-            with contextlib.suppress(OSError):
-                segment.path.unlink(missing_ok=True)
+            self.generations.remove([segment.path])
 
     def quarantine(self, measurement: Measurement, error: DamagedBlock) -> None:
         """Go on without a damaged segment; its file is moved to ``corrupt/``."""
         segment = error.block
         assert isinstance(segment, Segment), "memory is not damaged"
         with self.lock:
+            self._check_may_quarantine(error)
             if segment not in measurement.segments:
                 return
             self.damages += 1
@@ -390,9 +523,12 @@ class ShardState:
         measurement = self.made.get(name)
         return measurement is not None and any(segment.run_series is None for segment in tuple(measurement.segments))
 
-    def number_series(self, name: str) -> None:
-        """Add the series of newly opened segments to the index, which reads their tag columns once. Raises OSError."""
-        self.load()
+    def number_series(self, name: str, *, is_required: bool = False) -> None:
+        """Add the series of newly opened segments to the index, which reads their tag columns once.
+
+        Raises OSError. Raises Overloaded if the series index has no room, unless ``is_required``.
+        """
+        self.load(is_required=is_required)
         # A second thread waits here instead of reading the same files once more.
         with self.numbering_lock:
             with self.lock:
@@ -405,6 +541,8 @@ class ShardState:
                 return
             try:
                 for segment in segments:
+                    if not is_required:
+                        self._check_room()
                     self._number_segment(measurement, name, segment)
             except FileNotFoundError:
                 if not self.dropped:
@@ -428,6 +566,7 @@ class ShardState:
             series = np.concatenate(numbers)
             measurement.series.add(series)
             segment.number_series(series)
+            self.meter.add(_RUN_BYTES * len(series))
 
     def segment_series(self, measurement: Measurement, name: str, numbers: Int64s) -> SegmentSeries:
         """Order and deletions of the series of a new segment, given their numbers."""
@@ -464,7 +603,8 @@ class ShardState:
                     if self._is_deleted(name, table, table.newest_version):
                         head.drop(name, table)
             measurement.segments[:] = [segment for segment in measurement.segments if segment not in deleted]
-            self.discard(deleted)
+            if not self._is_retired:
+                self.discard(deleted)
 
     def _is_deleted(self, name: str, rows: Segment | SharedRows | HeadTable, newest_version: int) -> bool:
         """Whether one tombstone hides all of some rows of a measurement."""

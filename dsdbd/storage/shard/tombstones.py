@@ -68,6 +68,12 @@ class ShardTombstones:
             files.setdefault(segment.measurement, []).append((segment.low, segment.high))
         self._set(after_restart(tombstones, files))
 
+    def inherit(self, tombstones: tuple[Tombstone, ...]) -> None:
+        """Take over the tombstones of the shard's previous state, instead of ``load``."""
+        self._set(tombstones)
+        # The file can end with a partial line, so the next change must rewrite it.
+        self._appended = len(tombstones)
+
     def add(self, tombstones: Iterable[Tombstone], segments: Sequence[Segment], shared: Sequence[SharedRows]) -> None:
         """Delete rows of all segments, of memory, and those that still arrive. Raises OSError, Overloaded."""
         new = []

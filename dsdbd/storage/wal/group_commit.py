@@ -42,7 +42,7 @@ class GroupCommit:
     error, and no record is taken any more.
 
     ``queue_bytes``: size of the records that wait. ``groups``: number of groups appended. ``disk_full``: number of
-    groups that did not fit on the disk.
+    groups that did not fit on the disk. ``committing``: held from ``accept`` until the group is applied.
     """
 
     def __init__(
@@ -58,6 +58,7 @@ class GroupCommit:
         on_failure: Callable[[BaseException], None],
     ) -> None:
         self.queue_bytes = 0
+        self.committing = threading.Lock()
         self.groups = 0
         self.disk_full = 0
         self._log = log
@@ -124,7 +125,8 @@ class GroupCommit:
                 if self._roll_wanted:
                     self._roll()
                 if group:
-                    self._commit(group)
+                    with self.committing:
+                        self._commit(group)
                 else:
                     self._log.check_space()
         except BaseException as error:

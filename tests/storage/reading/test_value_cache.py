@@ -44,13 +44,13 @@ def unopened(store: Store) -> list[ShardSpan]:
     """The shards as a start finds them: no file was opened."""
     catalog, resources = SeriesCatalog(), ShardResources(StoreSettings(), ColumnCache(0), lambda _: None)
     return [
-        span._replace(shard=Shard(span.shard.key, span.shard.directory, resources, catalog=catalog))
-        for span in spans_of(store)
+        ShardSpan(Shard(shard.key, shard.directory, resources, catalog=catalog), span.start_ns, span.end_ns)
+        for shard, span in zip(store.shards(), spans_of(store), strict=True)
     ]
 
 
 def ids(found: tuple[list[JoinedShards], list[ShardSpan]]) -> tuple[list[list[int]], list[int]]:
-    return [sorted(table.shards) for table in found[0]], [span.shard.shard_id for span in found[1]]
+    return [sorted(table.shards) for table in found[0]], [span.shard_id for span in found[1]]
 
 
 def test_a_shard_that_changed_is_read_again_alone(store: Store) -> None:
@@ -118,4 +118,4 @@ def test_a_question_about_some_times_opens_the_shards_of_these(store: Store) -> 
     spans = unopened(store)
     request = ScanRequest(measurement="m", predicate=EVERY_SERIES, min_ns=3 * WIDTH, max_ns=5 * WIDTH - 1, fields=["f"])
     assert sum(map(len, ShardSet(spans, MeasurementCache()).scan(request))) == 20
-    assert [span.shard.shard_id for span in spans if span.shard.state.loaded] == [3, 4]
+    assert [span.shard_id for span in spans if span.state.loaded] == [3, 4]

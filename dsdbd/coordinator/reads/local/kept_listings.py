@@ -41,13 +41,13 @@ class ShownShards(NamedTuple):
     """
 
     state: MetaState
-    changes: list[int]
+    changes: list[tuple[int, ...]]
     parts: list[tuple[ast_show.SchemaStatement, FoundShards]]
 
 
 class _Kept(NamedTuple):
     state: MetaState
-    changes: list[int]
+    changes: list[tuple[int, ...]]
     rows: list[SeriesRows | SeriesBlock]
 
 
@@ -70,7 +70,7 @@ class KeptListings:
                     return None
                 parts.append((statement, found))
         sets = [one for _, found in parts for one in found.sets]
-        return ShownShards(state, [span.shard.changes for one in sets for span in one.spans], parts)
+        return ShownShards(state, [one.changes() for one in sets], parts)
 
     def find(
         self, statement: ast_show.SchemaStatement, scopes: Sequence[ShowScope], shards: ShownShards

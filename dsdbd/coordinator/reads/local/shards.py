@@ -32,12 +32,8 @@ class FoundShards(NamedTuple):
 
 
 class _Known(NamedTuple):
-    """The shards of neighbouring shard groups.
+    """The shards of neighbouring shard groups. ``are_only_here``: no other node owns any of them."""
 
-    ``changes``: of the store's list of shards when they were found. ``are_only_here``: no other node owns any of them.
-    """
-
-    changes: int
     found: FoundShards
     are_only_here: bool
 
@@ -50,7 +46,6 @@ class LocalShards:
         self._storage = storage
         self._health = health
         self._state: MetaState | None = None
-        self._known: dict[tuple[str, str, int, int], _Known] = {}
 
     def find(self, database: str, policy: str, min_ns: int, max_ns: int) -> FoundShards | None:
         """The shards with times of a range; None where one cannot be read on this node.
@@ -63,14 +58,16 @@ class LocalShards:
             return None
         if not groups:
             return FoundShards((), [])
-        if self._state is not state or len(self._known) >= _MOST_KNOWN:
-            self._state, self._known = state, {}
+        cache: dict[tuple[str, str, int, int], _Known] = store.shard_lookups
+        if self._state is not state or len(cache) >= _MOST_KNOWN:
+            self._state = state
+            cache.clear()
         key = database, policy, groups[0].id, groups[-1].id
-        known, changes = self._known.get(key), store.shard_changes
-        if known is None or known.changes != changes:
+        known = cache.get(key)
+        if known is None:
             places = shards_between(state, database, policy, min_ns, max_ns)
             are_only_here = all(place.shard.owners == (self._node.data_id,) for place in places)
-            known = self._known[key] = _Known(changes, FoundShards(places, shard_sets(store, places)), are_only_here)
+            known = cache[key] = _Known(FoundShards(places, shard_sets(store, places)), are_only_here)
         places, sets = known.found
         if not self._health.are_read_locally(places, are_only_here=known.are_only_here):
             return None

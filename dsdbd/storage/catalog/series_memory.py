@@ -1,0 +1,79 @@
+"""SeriesMemory: how much memory the series index of a store uses, and what is allowed at that level."""
+
+from __future__ import annotations
+
+import threading
+import time
+from weakref import WeakSet
+
+from dsdbd.errors import Overloaded
+from dsdbd.storage.index.accounting import KeyCaches, Meter
+
+RELEASE_FRACTION = 0.6
+"""Above this fraction of the limit, shards that are not being written are unloaded."""
+FULL_FRACTION = 0.8
+"""The index is full when the shards that are being written need this fraction of the limit."""
+_READ_FACTOR = 2
+"""Reads can load the index up to this multiple of the limit, so that a full shard can be read while another one is
+being written."""
+_MEASUREMENT_AGE_S = 0.02
+
+
+class SeriesMemory:
+    """Adds up the meters of all catalogs and loaded shards, including those that only a running query still uses.
+
+    Thread-safe.
+
+    Attributes:
+        limit_bytes: The share of the series index in the memory budget.
+        is_full: Whether the shards that are being written leave no room for new series.
+        key_caches: The limit of the key caches, which do not count towards ``limit_bytes``.
+
+    """
+
+    def __init__(self, limit_bytes: int, key_cache_bytes: int) -> None:
+        self.limit_bytes = limit_bytes
+        self.is_full = False
+        self.key_caches = KeyCaches(key_cache_bytes)
+        self._meters: WeakSet[Meter] = WeakSet()
+        self._lock = threading.Lock()
+        self._used_bytes = 0
+        self._measured_s = 0.0
+
+    def meter(self) -> Meter:
+        """Return a new meter, which counts until it is garbage."""
+        meter = Meter()
+        with self._lock:
+            self._meters.add(meter)
+        return meter
+
+    def measure(self) -> int:
+        """Return the memory in use."""
+        with self._lock:
+            self._used_bytes = sum(meter.size_bytes for meter in self._meters)
+            self._measured_s = time.monotonic()
+            return self._used_bytes
+
+    def used_bytes(self) -> int:
+        """Return a recent result of ``measure``."""
+        return self.measure() if time.monotonic() - self._measured_s > _MEASUREMENT_AGE_S else self._used_bytes
+
+    @property
+    def is_short(self) -> bool:
+        """Whether memory should be released."""
+        return self.used_bytes() > self.limit_bytes * RELEASE_FRACTION
+
+    @property
+    def accepts_new_series(self) -> bool:
+        """Whether writes may add series now."""
+        return not self.is_full and self.used_bytes() < self.limit_bytes
+
+    def check_room_to_read(self, shard_id: int) -> None:
+        """Raise Overloaded if a read may not load more series."""
+        max_bytes = _READ_FACTOR * self.limit_bytes
+        if self.used_bytes() > max_bytes and self.measure() > max_bytes:
+            raise Overloaded(
+                f"cannot load the series of shard {shard_id}: the series index has reached its limit for reads of "
+                f"{max_bytes >> 20} MiB; retry, query a shorter time range, or give the node more memory "
+                "([data] max-memory)"
+            )

@@ -1,0 +1,63 @@
+"""Memory accounting for series indexes, and the limit that their key caches share."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Sequence
+
+_DEFAULT_CACHE_BYTES = 40 << 20
+_CACHE_ENTRY_BYTES = 130
+"""The dictionary slot, the header of the key, and the series number."""
+_MISSES_PER_CLEAR = 4
+"""Full caches are cleared once this many times their size did not fit, so that old keys make room for current ones."""
+
+
+class Meter:
+    """The estimated memory of a structure. ``parent``: the meter of a larger structure that contains it."""
+
+    __slots__ = ("__weakref__", "_parent", "size_bytes")
+
+    def __init__(self, parent: Meter | None = None) -> None:
+        self.size_bytes = 0
+        self._parent = parent
+
+    def add(self, size_bytes: int) -> None:
+        """Record that the structure has grown, or shrunk."""
+        self.size_bytes += size_bytes
+        if self._parent is not None:
+            self._parent.add(size_bytes)
+
+
+class KeyCaches:
+    """Limits the total size of many dictionaries that map series keys to series numbers. Thread-safe.
+
+    The owner of a dictionary reads it directly, and fills it only through ``add``.
+    """
+
+    def __init__(self, max_bytes: int = _DEFAULT_CACHE_BYTES) -> None:
+        self.size_bytes = 0
+        self._max_bytes = max_bytes
+        self._missed_bytes = 0
+        self._caches: dict[int, dict[bytes, int]] = {}
+        self._lock = threading.RLock()
+
+    def add(self, cache: dict[bytes, int], keys: Sequence[bytes], numbers: Sequence[int]) -> None:
+        """Add keys to a cache if they fit."""
+        size_bytes = sum(map(len, keys)) + _CACHE_ENTRY_BYTES * len(keys)
+        with self._lock:
+            if self.size_bytes + size_bytes > self._max_bytes:
+                self._missed_bytes += size_bytes
+                if self._missed_bytes > _MISSES_PER_CLEAR * self._max_bytes:
+                    self.clear()
+                return
+            self.size_bytes += size_bytes
+            self._caches[id(cache)] = cache
+            cache.update(zip(keys, numbers, strict=True))
+
+    def clear(self) -> None:
+        """Empty all caches."""
+        with self._lock:
+            for cache in self._caches.values():
+                cache.clear()
+            self._caches = {}
+            self.size_bytes = self._missed_bytes = 0
