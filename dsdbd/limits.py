@@ -16,8 +16,8 @@ path."""
 MAX_KEY_BYTES = 65_535
 """Longest series key (measurement and tags), as in InfluxDB 1.x."""
 MAX_KNOWN_LABELS_BYTES = 256 << 20
-"""Labels of Prometheus' series with the series keys made of them, some 400,000: with more, each scrape makes them
-again, which takes several times as long as to store its samples."""
+"""Cached Prometheus label sets and their series keys, about 400,000. The memory budget can lower this limit. Labels
+that are not cached are converted on every scrape, which takes several times as long as storing the samples."""
 MAX_HISTOGRAM_BUCKETS = 1_000
 """Buckets of a native histogram, each of which becomes a series; programs that count have 160 at most as they come."""
 MAX_NEW_KEY_BYTES = 64 << 20

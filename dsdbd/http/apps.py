@@ -69,7 +69,7 @@ class Applications:
         self._write_batcher = WriteBatcher(node, services.writer, self._write)
         self._query = QueryHandler(services, self.auth, catch_up)
         self._sql = SqlHandler(services, sql, self.auth, catch_up)
-        self._remote_write = RemoteWriteHandler(self._write, self._max_body_bytes)
+        self._remote_write = RemoteWriteHandler(self._write, self._max_body_bytes, node.memory)
         self._remote_read = RemoteReadHandler(services, self.auth, catch_up)
         self._small_queries = SmallQueries(services, self.auth, catch_up)
         self._v2 = V2Routes(services, self.auth, catch_up)

@@ -10,7 +10,9 @@ from dsdbd.coordinator.writes.consistency import timeout_message
 from dsdbd.errors import OutcomeUnknown
 from dsdbd.meta.commands import CreateDatabase
 from dsdbd.model.line_protocol.parser import IS_COMPILED
+from dsdbd.model.memo import SERIES_MEMOS
 from dsdbd.system.control_group import cpu_count
+from dsdbd.system.memory_budget import Share
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -26,6 +28,8 @@ INLINE_BYTES = 4 << 10
 """Bodies up to this size are decoded on the event loop: in less than a millisecond, without a change of threads."""
 INLINE_COMPILED_BYTES = 64 << 10 if IS_COMPILED else INLINE_BYTES
 """The same for those that a compiled reader decodes. Bodies that arrive together then share a sync."""
+_MEMO_FRACTION = 0.03
+"""The part of the memory for caches that holds the decoded names of listeners, and the hashes of series keys."""
 _THREADS = max(2, cpu_count())
 """Threads that decode; more of them than cores would only compete for the interpreter."""
 
@@ -51,6 +55,9 @@ class Intake:
     def __init__(self, node: LocalNode, writer: PointsWriter) -> None:
         self._node = node
         self._writer = writer
+        SERIES_MEMOS.max_bytes = node.memory.limit_bytes(Share.CACHES, _MEMO_FRACTION)
+        node.memory.track(Share.CACHES, lambda: SERIES_MEMOS.size_bytes)
+        node.memory.on_pressure(SERIES_MEMOS.clear)
         self._threads = ThreadPoolExecutor(_THREADS, thread_name_prefix="dsdb-parse")
 
     def has_database(self, name: str) -> bool:

@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 
-REMEMBERED_SERIES = 1 << 16
-"""Series whose targets a decoder remembers, with up to a few kilobytes each: agents send the same ones all the time."""
+_TARGET_BYTES = 200
+"""The Python objects of a target."""
 
 
 class BadSample(Exception):
@@ -30,6 +30,11 @@ def target_of(measurement: str, tags: Mapping[str, str]) -> Target:
     if reason is not None:
         raise BadSample(reason)
     return Target(series.measurement, key)
+
+
+def target_bytes(target: Target) -> int:
+    """Return the approximate memory of a target, for a cache."""
+    return _TARGET_BYTES + len(target.measurement) + len(target.series) + len(target.field)
 
 
 class SampleCollector:

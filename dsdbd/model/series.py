@@ -6,12 +6,12 @@ Its key is the line protocol text before the first unescaped space, tags sorted 
 
 from __future__ import annotations
 
-import functools
 import hashlib
 import re
 from typing import NamedTuple
 
 from dsdbd.errors import CorruptData
+from dsdbd.model.memo import Memo
 
 _COMMA = re.compile(r"(?<!\\),")
 _EQUALS = re.compile(r"(?<!\\)=")
@@ -70,10 +70,13 @@ def _unescape_tag(text: str) -> str:
     return text.replace("\\,", ",").replace("\\ ", " ").replace("\\=", "=")
 
 
-@functools.lru_cache(maxsize=1 << 17)
-def series_hash(key: bytes) -> int:
+def _series_hash(key: bytes) -> int:
     """Stable 64-bit hash of a series key that places the series on a shard (BLAKE2b, little endian).
 
     The value decides where points live, so it must never change between versions; a test pins examples.
     """
     return int.from_bytes(hashlib.blake2b(key, digest_size=8).digest(), "little")
+
+
+series_hash = Memo(_series_hash, lambda key, _: len(key)).__getitem__
+"""The cached form of ``_series_hash``."""

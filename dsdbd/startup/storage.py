@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.services import Services
 
 log = structlog.get_logger("daemon")
+_KEY_CACHE_FRACTION = 0.07
 _LOOK_FOR_DISK_S = 1.0
 _COUNT_EVERY_S = 60.0
 """How often the marks of the directories are renewed; by them an older copy of a directory is recognized."""
@@ -68,6 +69,8 @@ async def open_store(services: Services) -> None:
         merge_bytes_per_s=config.data.compact_throughput_bytes,
         read_cache_bytes=min(config.data.read_cache_size_bytes, node.memory.limit_bytes(Share.CACHES, 0.6)),
         reserve_bytes=config.data.reserve_bytes,
+        series_bytes=node.memory.limit_bytes(Share.SERIES),
+        key_cache_bytes=node.memory.limit_bytes(Share.CACHES, _KEY_CACHE_FRACTION),
     )
     store = Store(
         data_dir=config.data.dir,
@@ -82,6 +85,10 @@ async def open_store(services: Services) -> None:
         file_format=file_format,
         settled=repair.settled_tombstone_version,
     )
+
+    node.memory.track(Share.SERIES, lambda: store.index.memory.used_bytes() + store.index.limit.size_bytes())
+    node.memory.track(Share.CACHES, lambda: store.index.memory.key_caches.size_bytes)
+    node.memory.on_pressure(store.index.memory.key_caches.clear)
 
     def tell(sentence: str) -> None:
         log.info("opening the storage", progress=sentence)

@@ -85,9 +85,9 @@ class IndexRelease:
     def run(self) -> None:
         """Release memory once a second, until ``stop``."""
         while not self._closing.wait(_ROUND_S):
-            self.release()
+            self.run_once()
 
-    def release(self) -> None:
+    def run_once(self) -> None:
         """Run one round, and decide whether the index is full."""
         with self._running:
             shards = self._shards()
@@ -112,7 +112,7 @@ class IndexRelease:
         """Release what the shards of one catalog do not need. Return whether nothing is left to release."""
         for shard in active.intersection(shards):
             # A series that is only in files would otherwise look like a new one.
-            shard.number_all_series(self._closing.is_set)
+            shard.state.number_all_series(self._closing.is_set)
         catalog, is_short = shards[0].state.catalog, self._memory.is_short
         if is_short:
             inactive = [shard for shard in shards if shard not in active]
@@ -137,7 +137,7 @@ class IndexRelease:
         del catalog  # it must be freed before the new one is filled
         self._move_to_new_catalog(shards, takes_new_shards=True)
         for shard in active.intersection(shards):
-            shard.number_all_series(self._closing.is_set)
+            shard.state.number_all_series(self._closing.is_set)
         for group in _by_catalog(shards):
             # What is still unused cannot be released, for example because the disk has no room to rewrite a file.
             if group[0].state.catalog not in self._counts:

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from pathlib import Path
 from typing import Any
-from weakref import WeakValueDictionary
-
-import numpy as np
 
 from dsdbd.errors import DiskFull, DSDBError, Overloaded, ShardUnavailable, StorageFailed, StorageFull
 from dsdbd.limits import LATE_BATCH_NS
@@ -24,8 +21,6 @@ from dsdbd.storage.background.warmup import Warmup
 from dsdbd.storage.blocks.tombstone import Tombstone, encode_tombstones
 from dsdbd.storage.catalog.sample_values import number_ahead
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
-from dsdbd.storage.catalog.series_memory import RELEASE_FRACTION, SeriesMemory
-from dsdbd.storage.index_release import IndexRelease
 from dsdbd.storage.path_names import escape_name
 from dsdbd.storage.problems import Problems, quarantined_in
 from dsdbd.storage.reading.measurement_cache import MeasurementCache
@@ -36,6 +31,7 @@ from dsdbd.storage.settings import ShardKey, StoreSettings
 from dsdbd.storage.shard.directory import ShardResources, find_shards, remove_empty_parents
 from dsdbd.storage.shard.replica import Replica
 from dsdbd.storage.shard.shard import Shard
+from dsdbd.storage.store_index import StoreIndex
 from dsdbd.storage.wal.checkpoint import open_checkpoints
 from dsdbd.storage.wal.format import Record, RecordKind
 from dsdbd.storage.wal.group_commit import GroupCommit, PendingRecord
@@ -92,17 +88,15 @@ class Store:
         self._on_problem = on_problem
         self._disks = disks or Disks({"data": data_dir, "wal": wal_dir}, settings.reserve_bytes)
         self._cache = ColumnCache(settings.read_cache_bytes)
-        self.series_memory = SeriesMemory(settings.series_bytes, settings.key_cache_bytes)
-        self._resources = ShardResources(
-            settings, self._cache, self._report, on_damaged, file_format, self.series_memory
-        )
         self.shard_lookups: dict[Any, Any] = {}
         self._lock = threading.Lock()
         self._shards: dict[int, Shard] = {}
         self.measurement_cache = MeasurementCache()
-        # Freed with the last shard that uses them.
-        self._catalogs: WeakValueDictionary[tuple[str, str], SeriesCatalog] = WeakValueDictionary()
         self._problems = Problems(_MAX_PROBLEMS)
+        self.index = StoreIndex(settings, self.shards, self.shard, self._move, self.measurement_cache)
+        self._resources = ShardResources(
+            settings, self._cache, self._report, on_damaged, file_format, self.index.memory
+        )
         self._counts = {"writes": 0, "rows": 0, "overloaded": 0, "disk_full": 0}
         self._threads: list[threading.Thread] = []
         self._log = LogWriter(wal_dir, 0, settings.wal_segment_bytes)
@@ -111,6 +105,11 @@ class Store:
         self._trim_wanted = False
         self._trim_failure = ""
         self._memory_returned_s = 0.0
+        self._create_workers(on_fatal)
+        self._tombstone_collector = TombstoneCollector(self.shards, wal_dir, late_ns, settled)
+
+    def _create_workers(self, on_fatal: Callable[[BaseException], None]) -> None:
+        settings, data_dir = self._settings, self._data_dir
         self._compactor = Compactor(self.shards, settings, self._is_short)
         self._flusher = Flusher(self.shards, settings, data_dir, self._compactor, self._after_flushes, self._is_short)
         self._commits = GroupCommit(
@@ -123,9 +122,7 @@ class Store:
             report=self._report,
             on_failure=on_fatal,
         )
-        self._warmup = Warmup(self.shards, self._cache, data_dir, self._has_spare_index_memory)
-        self.index_release = IndexRelease(self._current_shards, self.series_memory, self.move_to_new_catalog)
-        self._tombstone_collector = TombstoneCollector(self.shards, wal_dir, late_ns, settled)
+        self._warmup = Warmup(self.shards, self._cache, data_dir, self.index.memory.has_spare_room)
 
     # --- start and stop
 
@@ -165,7 +162,7 @@ class Store:
         self._commits.open()
         self._start_thread("dsdb-log", self._commits.run)
         self._start_thread("dsdb-open", self._warmup.run)
-        self._start_thread("dsdb-index", self.index_release.run)
+        self._start_thread("dsdb-index", self.index.release.run)
         if replayed.rows or replayed.skipped:
             # The rows may all be in segments by now, then the files they came from can go.
             self._trim_wanted = True
@@ -200,7 +197,7 @@ class Store:
         self._flusher.stop()
         self._compactor.stop()
         self._warmup.stop()
-        self.index_release.stop()
+        self.index.release.stop()
         self.measurement_cache.values.close()
         for thread in self._threads:
             thread.join()
@@ -261,6 +258,7 @@ class Store:
         try:
             for key, tombstones in deletes:
                 self._delete_in_shard(key, tombstones)
+                self.index.release_if_over_limit()
                 # The shard's file has the tombstones. The record tells a replay from where on fields may change types.
                 record = Record(RecordKind.DELETE, key, encode_tombstones(tombstones))
                 logged.append(PendingRecord(record, deleted_from=frozenset(one.measurement for one in tombstones)))
@@ -275,6 +273,7 @@ class Store:
         shard = self._shard_for(key)
         try:
             shard.delete(*tombstones)
+            self.index.limit.note_removal(key.shard_id)
         except OSError as error:
             if is_disk_full(error):
                 raise DiskFull(f"the deletion cannot be stored: {shard.directory} is full") from error
@@ -305,6 +304,7 @@ class Store:
         if pending.batch is not None:
             shard = self._shard_for(key)
             shard.insert(pending.batch, wal_sequence, time.monotonic(), wal_end, pending.fields)
+            self.index.limit.note_write(key.shard_id, pending.batch.points)
             shard.writes += 1
             rows = count_rows(pending.batch.points)
             shard.points += rows
@@ -316,6 +316,7 @@ class Store:
             with self._lock:
                 self._shards.pop(key.shard_id, None)
                 self.shard_lookups = {}
+            self.index.limit.note_removal(key.shard_id)
             self._flusher.remove(key.shard_id)
             self._compactor.remove(key.shard_id)
 
@@ -337,10 +338,7 @@ class Store:
             return shard
 
     def _add_shard(self, key: ShardKey, directory: Path) -> Shard:
-        catalog = self._catalogs.get((key.database, key.policy))
-        # A second catalog holds many of the same series again.
-        if catalog is None or (catalog.is_full and self._has_spare_index_memory()):
-            catalog = self._catalogs[key.database, key.policy] = SeriesCatalog(self.series_memory)
+        catalog = self.index.catalog_for(key)
         shard = self._shards[key.shard_id] = Shard(key, directory, self._resources, self._log_id, catalog)
         self.shard_lookups = {}
         return shard
@@ -352,7 +350,11 @@ class Store:
 
     def make_replica(self, key: ShardKey, start_ns: int, end_ns: int) -> Replica:
         """A shard, which is created when it does not exist, as a replica; the times are those of its shard group."""
-        return Replica(self._shard_for(key), start_ns, end_ns, self._compactor.wake)
+        return Replica(self._shard_for(key), start_ns, end_ns, self._on_new_file)
+
+    def _on_new_file(self, shard: Shard) -> None:
+        self.index.limit.note_new_file(shard.shard_id)
+        self._compactor.wake(shard)
 
     def shards(self) -> list[Shard]:
         """Every shard of the node."""
@@ -374,53 +376,23 @@ class Store:
             self._commits.submit(pending)
             pending.done.result()
         if dropped:
-            self.measurement_cache.keep_current({shard.shard_id: shard.state.catalog for shard in self.shards()})
+            self.index.prune_caches(after_drop=True)
             self._flusher.measure()
             self._trim_log()
         return len(dropped)
 
     # --- the series index
 
-    def indexed_series(self, key: ShardKey, measurement: str, keys: Sequence[bytes]) -> Bools:
-        """Return which series can be written to a shard without adding a series to its retention policy's index."""
-        self._shard_for(key).written_s = time.monotonic()
-        found: Bools = np.zeros(len(keys), np.bool_)
-        for catalog in self._catalogs_of(key):
-            if (entry := catalog.find(measurement)) is not None:
-                found |= entry.contains(keys)
-        return found
+    def indexed_series(self, key: ShardKey, series: Mapping[str, Sequence[bytes]]) -> Bools:
+        """Create a shard if it does not exist, and call ``StoreIndex.prepare_write``."""
+        return self.index.prepare_write(self._shard_for(key), series)
 
-    def _catalogs_of(self, key: ShardKey) -> set[SeriesCatalog]:
-        newest = self._catalogs.get((key.database, key.policy))
-        return {self._shard_for(key).state.catalog, *([] if newest is None else [newest])}
-
-    def move_to_new_catalog(self, shards: Sequence[Shard], takes_new_shards: bool = True) -> None:
-        """Flush and unload shards of one retention policy, which then share a new catalog. Raises OSError."""
-        catalog, key = SeriesCatalog(self.series_memory), shards[0].key
-        with self._lock:
-            if takes_new_shards and self._catalogs.get((key.database, key.policy)) is shards[0].state.catalog:
-                self._catalogs[key.database, key.policy] = catalog
-        for shard in shards:
-            had_rows = shard.oldest_wal() is not None
-            shard.move_to(catalog, self._commits.committing, self._forget_lookups)
-            if had_rows:
-                self._trim_wanted = True
-                self._compactor.wake(shard)
-        self.series_memory.key_caches.clear()
-        self._current_shards()
+    def _move(self, shard: Shard, catalog: SeriesCatalog) -> None:
+        shard.move_to(catalog, self._commits.committing, self._forget_lookups)
+        self._trim_wanted = True
 
     def _forget_lookups(self) -> None:
         self.shard_lookups = {}
-
-    def _current_shards(self) -> list[Shard]:
-        """Return all shards, after removing the cache entries that keep their previous catalogs alive."""
-        shards = self.shards()
-        if any(shard.was_moved for shard in shards):
-            self.measurement_cache.keep_current({shard.shard_id: shard.state.catalog for shard in shards})
-        return shards
-
-    def _has_spare_index_memory(self) -> bool:
-        return self.series_memory.used_bytes() < self.series_memory.limit_bytes * RELEASE_FRACTION / 2
 
     # --- flushes and old log files
 
@@ -491,7 +463,7 @@ class Store:
         found = [*self._flusher.failures.items(), *self._compactor.failures.items()]
         # A shard may have been removed while it was flushed.
         failures = [*dict.fromkeys(reason for shard_id, reason in found if shard_id in self._shards)]
-        return [*failures[:_MAX_PROBLEMS], *filter(None, [self._trim_failure, self.index_release.failure])]
+        return [*failures[:_MAX_PROBLEMS], *filter(None, [self._trim_failure, self.index.release.failure])]
 
     def stats(self) -> dict[str, int]:
         """Counters since open, and sizes now."""
@@ -505,9 +477,7 @@ class Store:
             **self._compactor.counts,
             **self._cache.stats(),
             "queue_bytes": self._commits.queue_bytes,
-            "series_index_bytes": self.series_memory.used_bytes(),
-            "series_index_full": int(self.series_memory.is_full),
-            "series_index_releases": self.index_release.releases,
+            **self.index.stats(),
             "wal_files": len(log_files(self._wal_dir)),
             "head_bytes": sum(shard.head_bytes for shard in self.shards()),
         }

@@ -95,6 +95,15 @@ class FailureDetector:
         """Ids of the other data nodes whose disks have no room for points, as they said last."""
         return {number for number, watched in self._by_data_id.items() if watched.is_full}
 
+    def restricting_series(self) -> set[int]:
+        """Return the IDs of the other data nodes that last reported that they can reject new series."""
+        return {number for number, watched in self._by_data_id.items() if watched.restricts_series}
+
+    def series_check_address(self, data_id: int) -> str | None:
+        """Return the address of a data node, or None if it is down or its version has no series check."""
+        watched = self._by_data_id.get(data_id)
+        return None if watched is None or watched.state.is_down or watched.restricts_series is None else watched.address
+
     def was_paused(self) -> bool:
         """Whether this process was paused until just now, before the detector has noted it. Any thread may call it."""
         return self._ticks.was_paused(elapsed_s())
@@ -479,7 +488,7 @@ class FailureDetector:
             watched.clear_index, watched.kept_for_s = answer.clear_index, answer.kept_for_s
             watched.excludes_us, watched.owes_writes = answer.left_out, answer.owes
             watched.recovered_ns, watched.cluster_file = answer.recovered_ns, answer.cluster_file
-            watched.is_full = answer.full
+            watched.is_full, watched.restricts_series = answer.full, answer.restricts_series
             watched.expects_leader, watched.protections = answer.expects_leader, answer.protections
             # So that the versions of a node that has just joined are newer than those that others confirmed before.
             _tell_each([partial(callback, answer.version) for callback in self._on_version])

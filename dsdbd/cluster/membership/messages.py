@@ -222,6 +222,7 @@ class ProbeAnswer(msgspec.Struct, frozen=True):
     where it keeps no hints, so that it cannot tell. ``cluster_file``: digest of the file that it was started with.
     ``recovered_ns``: as in its metadata.
     ``full``: its disks have no room for points. ``known_at``: where it knows the probing node.
+    ``restricts_series``: whether it can reject new series now; None from a version that has no series check.
     """
 
     uuid: str
@@ -241,6 +242,7 @@ class ProbeAnswer(msgspec.Struct, frozen=True):
     recovered_ns: int = 0
     full: bool = False
     known_at: str = ""
+    restricts_series: bool | None = None
     expects_leader: bool = True
     """Whether it votes, and has a leader or expects one within seconds. Earlier versions do not send this."""
     protections: dict[str, bool] = {}

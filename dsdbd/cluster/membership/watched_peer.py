@@ -47,6 +47,7 @@ class WatchedPeer(msgspec.Struct):
     recovered_ns: int = 0
     """The last recovery of the metadata that it knows."""
     is_full: bool = False
+    restricts_series: bool | None = None
     expects_leader: bool = True
     protections: dict[str, bool] = {}
     cluster_file: str = ""

@@ -126,6 +126,17 @@ class DataConfig(msgspec.Struct, frozen=True, kw_only=True):
         int,
         size("max-memory", 0, "Memory budget of the node, with its SQL workers. 0: cgroup limit or physical memory."),
     ]
+    series_limit: Annotated[
+        int,
+        integer(
+            "series-limit",
+            0,
+            "Series of one database on this node, above which points of new series are rejected. 0: no limit.",
+            least=0,
+            most=(1 << 31) - 1,
+        ),
+        RELOADED,
+    ]
     cache_max_memory_size_bytes: Annotated[
         int,
         size(

@@ -28,6 +28,7 @@ from dsdbd.coordinator.writes.consistency import Consistency, only_owner_failure
 from dsdbd.coordinator.writes.field_types import DroppedPoints, filter_rows
 from dsdbd.coordinator.writes.offload import run_or_offload
 from dsdbd.coordinator.writes.recent_points import RecentPoints
+from dsdbd.coordinator.writes.series_admission import SeriesAdmission
 from dsdbd.coordinator.writes.shard_mapper import is_covered, split_by_shard, uncovered_times
 from dsdbd.errors import DSDBError, NotFound, OutcomeUnknown, PartialWrite, RequestError, Unavailable, VersionBehind
 from dsdbd.meta.commands import CreateShardGroups
@@ -98,6 +99,7 @@ class PointsWriter:
         self._propagated = PropagatedShards(node, detector)
         self._live_shards: Mapping[int, object] = {}
         self._checked = CheckedFields()
+        self.admission = SeriesAdmission(node, storage, detector)
 
     async def write(
         self, *, database: str, policy: str, points: Sequence[Points], consistency: Consistency | None
@@ -167,7 +169,7 @@ class PointsWriter:
 
         None, and nothing is stored, where ``write`` has to take them: for a policy, a field or a time that the metadata
         does not cover, a shard with other owners, storage that is still opening, files that would be read on the event
-        loop, and the first version after a pause.
+        loop, the first version after a pause, and series that must be admitted first.
         """
         node = self._node
         store = self._storage.opened
@@ -178,11 +180,11 @@ class PointsWriter:
         if store is None or not self.clock.is_reserved(version) or _is_replicated(found):
             return None
         points = self._sendable(points)
-        if not self._is_covered(points, found, now_ns):
+        if self.admission.is_restricting or not self._is_covered(points, found, now_ns):
             return None
         by_shard = split_by_shard(points, found.shard_groups, may_join=self._is_upgraded)
         for shard, _ in by_shard:
-            if shard.owners != (node.data_id,) or shard.incoming:
+            if shard.owners != (node.data_id,) or shard.incoming or store.index.must_reload(shard.id):
                 return None
             if shard.id not in self._propagated or (not in_thread and shard.id not in self._local.opened_shards):
                 return None
@@ -285,16 +287,17 @@ class PointsWriter:
         policy = self._policy(database, policy_name)
         if consistency is None and policy.consistency is not None:
             consistency = Consistency(policy.consistency)
-        dropped: list[DroppedPoints] = []
         points = self._sendable(points)
         is_dense = type(points) is not Samples and 0 < len(points) <= _DENSE_TABLES
-        is_quick = is_dense or type(points) is Samples
-        if not is_quick or not self._is_covered(points, policy, self._node.clock.now_ns()):
-            if not keep_expired:
-                points, dropped = self._drop_expired(policy, points)
-            policy = await self._ensure_shard_groups(database, policy, points)
-            points, conflicting = await self._field_types.settle(database, policy, points, is_copy=has_keys)
-            dropped += conflicting
+        policy, points, dropped = await self._storable(
+            database,
+            policy,
+            points,
+            is_dense,
+            is_new=newest_version is None,
+            is_copy=has_keys,
+            keep_expired=keep_expired,
+        )
         if not points:
             return dropped
         rows = count_rows(points) // (_DENSE_ROWS if is_dense else 1)
@@ -322,6 +325,34 @@ class PointsWriter:
         return dropped
 
     # --- preparing the metadata
+
+    async def _storable(
+        self,
+        database: str,
+        policy: RetentionPolicy,
+        points: Sequence[Points],
+        is_dense: bool,
+        *,
+        is_new: bool,
+        is_copy: bool,
+        keep_expired: bool,
+    ) -> tuple[RetentionPolicy, Sequence[Points], list[DroppedPoints]]:
+        """Create shard groups and fields. Return the updated policy, the points to store, and the dropped points."""
+        dropped: list[DroppedPoints] = []
+        is_quick = is_dense or type(points) is Samples
+        is_ready = is_quick and self._is_covered(points, policy, self._node.clock.now_ns())
+        if not is_ready:
+            if not keep_expired:
+                points, dropped = self._drop_expired(policy, points)
+            policy = await self._ensure_shard_groups(database, policy, points)
+        if is_new:
+            # Before new fields are registered, so that rejected points leave nothing in the metadata.
+            points, rejected = await self.admission.filter(database, policy, points)
+            dropped += rejected
+        if not is_ready:
+            points, conflicting = await self._field_types.settle(database, policy, points, is_copy=is_copy)
+            dropped += conflicting
+        return policy, points, dropped
 
     def _is_covered(self, points: Sequence[Points], policy: RetentionPolicy, now_ns: int) -> bool:
         """Whether the metadata covers every row as it is: field types, shard groups and retention."""

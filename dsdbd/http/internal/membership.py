@@ -68,6 +68,7 @@ class MembershipHandlers:
             owes=services.writer.owes(sender),
             recovered_ns=node.metadata.state.recovered_ns,
             full=node.disks.is_short("data", "wal"),
+            restricts_series=services.writer.admission.is_restricting,
             cluster_file=services.cluster_files.digest,
             known_at="" if prober_disk is None else node.peers.current(prober_disk.address),
             expects_leader=node.metadata.raft is not None and services.detector.expects_leader(),

@@ -68,6 +68,10 @@ class PointHandlers:
             finally:
                 work.cancel()
 
+    async def check_series(self, _request: web.Request, body: bytes) -> web.StreamResponse:
+        """Report which series of a write this node has, and which it rejects."""
+        return web.Response(body=await self._writer.admission.serve(body))
+
     async def read_small(self, _request: web.Request, _: bytes) -> web.StreamResponse:
         """Nodes of the first release ask here first; an empty answer sends them to ``/internal/read``."""
         return web.Response()

@@ -12,6 +12,7 @@ from dsdbd.cluster.membership.admission import removed_reason
 from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.rpc import signing
 from dsdbd.cluster.secrets import invitations, keyring
+from dsdbd.coordinator.writes import series_admission
 from dsdbd.errors import ForeignCluster, NodeRemoved
 from dsdbd.http.internal.backup import BackupHandlers
 from dsdbd.http.internal.membership import MembershipHandlers
@@ -78,6 +79,7 @@ class NodeApi:
             web.post("/internal/delete", signed(points.delete)),
             web.post("/internal/read", signed(points.read)),
             web.post("/internal/read/small", signed(points.read_small)),
+            web.post(series_admission.PATH, signed(points.check_series)),
             web.get("/internal/queries", signed(points.queries)),
             web.post("/internal/queries/{qid:[0-9]+}/kill", signed(points.kill_query)),
             web.post("/internal/files", signed(transfer.list_files)),

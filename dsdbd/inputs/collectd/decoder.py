@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import functools
 import math
 from typing import TYPE_CHECKING
 
 from dsdbd.inputs.collectd.packet import BadPacket, ValueList, read_packet
 from dsdbd.inputs.collectd.packet_security import AuthFile, SecurityLevel, open_packet
 from dsdbd.inputs.rows import RowCollector
-from dsdbd.inputs.samples import REMEMBERED_SERIES, BadSample, SampleCollector, target_of
+from dsdbd.inputs.samples import BadSample, SampleCollector, target_bytes, target_of
 from dsdbd.inputs.series_names import series_of
+from dsdbd.model.memo import Memo
 from dsdbd.model.timestamps import MAX_TIME_NS
 
 if TYPE_CHECKING:
@@ -78,7 +78,7 @@ class _SplitValues:
         series = found[:5]
         places = self._places.get(series)
         if places is None:
-            places = self._places[series] = [self.collected.place(target) for target in _targets(series, names)]
+            places = self._places[series] = [self.collected.place(target) for target in _TARGETS[series, names]]
         for place, value in zip(places, found.values, strict=True):
             if not math.isnan(value):
                 self.collected.add(place, time_ns, value)
@@ -101,8 +101,10 @@ def _tags(host: str, instance: str, type_: str, type_instance: str) -> dict[str,
     return {"host": host, "instance": instance, "type": type_, "type_instance": type_instance}
 
 
-@functools.lru_cache(REMEMBERED_SERIES)
-def _targets(series: tuple[str, str, str, str, str], names: tuple[str, ...]) -> list[Target]:
+def _targets(values: tuple[tuple[str, str, str, str, str], tuple[str, ...]]) -> list[Target]:
     """Where each of some values goes. Raises BadSample."""
-    host, plugin, *rest = series
+    (host, plugin, *rest), names = values
     return [target_of(f"{plugin}_{name}", _tags(host, *rest)) for name in names]
+
+
+_TARGETS = Memo(_targets, lambda _, targets: 2 * sum(map(target_bytes, targets)))

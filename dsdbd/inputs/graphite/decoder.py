@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 import math
 from typing import TYPE_CHECKING
 
@@ -10,9 +9,10 @@ import numpy as np
 import pyarrow as pa
 from pyarrow import csv
 
-from dsdbd.inputs.samples import REMEMBERED_SERIES, BadSample, target_of
+from dsdbd.inputs.samples import BadSample, target_bytes, target_of
 from dsdbd.limits import MAX_KEY_BYTES, MAX_REPORTED_LINES
 from dsdbd.model.line_protocol.parsed import Parsed, Refused, reserved_name
+from dsdbd.model.memo import Memo
 from dsdbd.model.samples import Samples, Target
 from dsdbd.model.timestamps import MAX_TIME_NS
 
@@ -44,7 +44,7 @@ class GraphiteDecoder:
 
     def __init__(self, templates: Templates) -> None:
         self._templates = templates
-        self._remembered = functools.lru_cache(REMEMBERED_SERIES)(self._target)
+        self._remembered = Memo(self._target, lambda name, target: len(name) + target_bytes(target)).__getitem__
 
     def __call__(self, messages: Sequence[Message]) -> Parsed:
         """The points of all lines; those with the value ``nan`` are left out, and not refused."""

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import functools
 from typing import TYPE_CHECKING
 
 from dsdbd.inputs.opentsdb.numbers import time_of, value_of
-from dsdbd.inputs.samples import REMEMBERED_SERIES, BadSample, SampleCollector, target_of
+from dsdbd.inputs.samples import BadSample, SampleCollector, target_bytes, target_of
+from dsdbd.model.memo import Memo
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -17,8 +17,6 @@ if TYPE_CHECKING:
 
 VERSION_REQUEST = b"version"
 """The only line that is answered. It holds no sample."""
-_REMEMBERED_BYTES = 1_000
-"""The names of longer lines are taken apart each time."""
 
 
 def decode_lines(messages: Sequence[Message]) -> Parsed:
@@ -39,8 +37,7 @@ def decode_lines(messages: Sequence[Message]) -> Parsed:
                 names = words[1], words[4] if len(words) > 4 else b""
                 place = places.get(names)
                 if place is None:
-                    find = _remembered_target if len(line) <= _REMEMBERED_BYTES else _target
-                    place = places[names] = samples.place(find(*names))
+                    place = places[names] = samples.place(_TARGETS[names])
             except BadSample as error:
                 samples.refused.add(number, line.strip(), str(error))
                 continue
@@ -49,10 +46,11 @@ def decode_lines(messages: Sequence[Message]) -> Parsed:
     return samples.parsed()
 
 
-def _target(metric: bytes, tags: bytes) -> Target:
+def _target(words: tuple[bytes, bytes]) -> Target:
     """Where the sample of a line goes; as in InfluxDB, a word that is no tag costs only itself. Raises BadSample."""
+    metric, tags = words
     pairs = (word.partition("=") for word in tags.decode(errors="replace").split())
     return target_of(metric.decode(errors="replace"), {name: value for name, _, value in pairs})
 
 
-_remembered_target = functools.lru_cache(REMEMBERED_SERIES)(_target)
+_TARGETS = Memo(_target, lambda words, target: sum(map(len, words)) + target_bytes(target))

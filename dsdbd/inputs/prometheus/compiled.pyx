@@ -78,6 +78,11 @@ cdef class RequestReader:
         self.recent, self.older = _Generation(), _Generation()
         self.max_bytes = max_bytes
 
+    @property
+    def size_bytes(self):
+        """The estimated memory of the labels and keys."""
+        return self.recent.size_bytes + self.older.size_bytes
+
     def read(self, bytes body):
         """The samples of a body; None where it has to be read without this class. Raises BodyTooLarge."""
         cdef string_view text = string_view(PyBytes_AS_STRING(body), PyBytes_GET_SIZE(body))

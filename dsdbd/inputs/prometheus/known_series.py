@@ -44,7 +44,12 @@ class KnownSeries:
         self.recent: dict[Hashable, Target] = {}
         self._older: dict[Hashable, Target] = {}
         self._max_bytes = max_bytes
-        self._recent_bytes = 0
+        self._recent_bytes = self._older_bytes = 0
+
+    @property
+    def size_bytes(self) -> int:
+        """The estimated memory of the labels and keys."""
+        return self._recent_bytes + self._older_bytes
 
     def find(self, labels: Hashable) -> Target | None:
         """The series of some labels, in the form in which ``add`` got them; None where they are unknown."""
@@ -56,7 +61,8 @@ class KnownSeries:
     def add(self, labels: Hashable, target: Target) -> None:
         """Remember the series of some labels."""
         if self._recent_bytes > self._max_bytes // 2:
-            self._older, self.recent, self._recent_bytes = self.recent, {}, 0
+            self._older, self._older_bytes = self.recent, self._recent_bytes
+            self.recent, self._recent_bytes = {}, 0
         self.recent[labels] = target
         # The labels take about as much as the key.
         self._recent_bytes += 2 * len(target.series) + ENTRY_BYTES

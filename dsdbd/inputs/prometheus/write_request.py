@@ -31,8 +31,20 @@ class RemoteWriteReader:
     """
 
     def __init__(self, max_bytes: int = MAX_KNOWN_LABELS_BYTES, *, is_compiled: bool = True) -> None:
+        """``max_bytes`` limits the cached labels. A sender uses one of the two readers for nearly all series."""
         self._known = KnownSeries(max_bytes)
         self._plain = None if RequestReader is None or not is_compiled else RequestReader(max_bytes)
+        self._max_bytes = max_bytes
+
+    def size_bytes(self) -> int:
+        """Return the estimated memory of the cached labels."""
+        # An extension module that was built from older sources does not report its size.
+        return self._known.size_bytes + getattr(self._plain, "size_bytes", 0)
+
+    def clear(self) -> None:
+        """Forget all labels. Requests that are being read keep the previous caches."""
+        self._known = KnownSeries(self._max_bytes)
+        self._plain = None if self._plain is None else RequestReader(self._max_bytes)
 
     def read(self, body: bytes) -> RemoteWrite:
         """The points of a ``WriteRequest``. Raises RequestError for other bytes, BodyTooLarge."""

@@ -108,12 +108,7 @@ def number_all_series(state: ShardState, is_stopped: Callable[[], bool]) -> int:
 
     Raises OSError.
     """
-    state.load()
-    with state.lock:
-        names = list(state.made)
-    for name in names:
-        if not is_stopped() and not state.dropped:
-            state.number_series(name)
+    state.number_all_series(is_stopped)
     with state.lock:
         return sum(measurement.series.count for measurement in state.made.values())
 

@@ -9,7 +9,7 @@ from weakref import WeakSet
 from dsdbd.errors import Overloaded
 from dsdbd.storage.index.accounting import KeyCaches, Meter
 
-RELEASE_FRACTION = 0.6
+_RELEASE_FRACTION = 0.6
 """Above this fraction of the limit, shards that are not being written are unloaded."""
 FULL_FRACTION = 0.8
 """The index is full when the shards that are being written need this fraction of the limit."""
@@ -61,7 +61,11 @@ class SeriesMemory:
     @property
     def is_short(self) -> bool:
         """Whether memory should be released."""
-        return self.used_bytes() > self.limit_bytes * RELEASE_FRACTION
+        return self.used_bytes() > self.limit_bytes * _RELEASE_FRACTION
+
+    def has_spare_room(self) -> bool:
+        """Return whether memory can be spent on series that no request needs yet."""
+        return self.used_bytes() < self.limit_bytes * _RELEASE_FRACTION / 2
 
     @property
     def accepts_new_series(self) -> bool:

@@ -73,7 +73,7 @@ class FileExchange:
         OSError.
         """
         state = self._current_state()
-        state.load(is_required=True)
+        state.load()
         with state.lock:
             found = [(one, segment) for one in state.made.values() for segment in one.segments]
             segments = state.files()

@@ -28,7 +28,10 @@ from dsdbd.storage.shard.state import ShardState
 
 
 class SegmentMerger:
-    """Replaces segments of one shard by fewer, or by one without deleted rows, while others read and write."""
+    """Replaces segments of one shard by fewer, or by one without deleted rows, while others read and write.
+
+    The shard must be loaded.
+    """
 
     def __init__(self, state: ShardState) -> None:
         self._state = state
@@ -42,7 +45,6 @@ class SegmentMerger:
         state, merges = self._state, 0
         throttle = self._until_dropped(throttle)
         with state.merge_lock:
-            state.load(is_required=True)
             for name in list(state.made):
                 while not state.dropped and self._merge_once(name, throttle, full):
                     merges += 1
@@ -67,7 +69,6 @@ class SegmentMerger:
         state, purged = self._state, 0
         throttle = self._until_dropped(throttle)
         with state.merge_lock:
-            state.load(is_required=True)
             if any(one.version < horizon and SHARED_NUMBERS in one.files for one in state.tombstones.all):
                 with state.files_lock:
                     self._shared.purge()

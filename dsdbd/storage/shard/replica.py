@@ -84,7 +84,7 @@ class Replica:
     def measurements(self) -> list[str]:
         """Every measurement of which the shard may hold rows."""
         state = self.shard.state
-        state.load(is_required=True)
+        state.load()
         with state.lock:
             return state.names()
 

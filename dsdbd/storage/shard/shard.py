@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from dsdbd.errors import Overloaded
 from dsdbd.model.columns import Batch, Int64s
 from dsdbd.model.samples import Samples
 from dsdbd.storage.blocks.tombstone import Tombstone
@@ -92,20 +93,6 @@ class Shard:
         return FileExchange(lambda: self.state)
 
     # --- the series index
-
-    def number_all_series(self, is_stopped: Callable[[], bool] = lambda: False) -> None:
-        """Add the series of all files to the catalog, even if the index is short of memory. Raises OSError."""
-        state = self.state
-        if state.is_numbered:
-            return
-        state.load(is_required=True)
-        with state.lock:
-            names = list(state.made)
-        for name in names:
-            if is_stopped() or state.dropped:
-                return
-            state.number_series(name, is_required=True)
-        state.is_numbered = True
 
     def move_to(self, catalog: SeriesCatalog, inserting: threading.Lock, on_moved: Callable[[], None]) -> None:
         """Flush and unload the shard, and number its series in another catalog from now on. Raises OSError.
@@ -230,7 +217,8 @@ class Shard:
     def tombstones(self) -> tuple[Tombstone, ...]:
         """The tombstones, without the numbers of this node's files. Raises OSError."""
         state = self.state
-        state.load(is_required=True)
+        if not state.knows_tombstones:
+            state.load()
         return state.tombstones.without_files()
 
     @property
@@ -246,7 +234,8 @@ class Shard:
         """
         with self.state.files_lock:
             state = self.state
-            state.load(is_required=True)
+            if not self._load_if(any(tombstone.version <= horizon for tombstone in state.tombstones.all)):
+                return len(state.tombstones.all)
             if state.dropped:
                 return 0
             for name in {tombstone.measurement for tombstone in state.tombstones.all}:
@@ -276,12 +265,26 @@ class Shard:
     def merge(self, throttle: Throttle = UNTHROTTLED, *, full: bool = False) -> int:
         """Merge segments; see ``SegmentMerger.merge``. Raises OSError, CorruptData, CompactionStopped."""
         with self._changing_files(self.state.merge_lock) as state:
-            return SegmentMerger(state).merge(throttle, full=full)
+            return SegmentMerger(state).merge(throttle, full=full) if self._load_if(False) else 0
 
     def purge(self, horizon: int, throttle: Throttle = UNTHROTTLED) -> int:
         """Rewrite segments without deleted rows; see ``SegmentMerger.purge``."""
         with self._changing_files(self.state.merge_lock) as state:
-            return SegmentMerger(state).purge(horizon, throttle)
+            is_due = any(tombstone.files and tombstone.version < horizon for tombstone in state.tombstones.all)
+            return SegmentMerger(state).purge(horizon, throttle) if self._load_if(is_due) else 0
+
+    def _load_if(self, is_due: bool) -> bool:
+        """Load the shard for background work, and return whether it is loaded. The caller keeps the state current.
+
+        A shard that was unloaded is only loaded again if the work ``is_due`` and the series index has room.
+        """
+        state = self.state
+        if not state.knows_tombstones:
+            state.load(is_required=True)
+        elif is_due:
+            with contextlib.suppress(Overloaded):
+                state.load()
+        return state.loaded
 
     @contextlib.contextmanager
     def _changing_files(self, lock: threading.RLock) -> Iterator[ShardState]:

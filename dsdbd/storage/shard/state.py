@@ -142,6 +142,11 @@ class ShardState:
         """Whether the shard was removed."""
         return self.generations.dropped
 
+    @property
+    def knows_tombstones(self) -> bool:
+        """Whether ``tombstones`` is complete, which it remains when the shard is unloaded."""
+        return self._inherited is not None or self.loaded
+
     def report_damage(self, problem: str) -> None:
         """Count and report a corrupt file."""
         self.damages += 1
@@ -175,8 +180,8 @@ class ShardState:
                 self.drop_deleted_rows(name)
             self.forget_deleted_series(deleted_from)
             self.update_meter()
-            self._inherited = None
             self.loaded, self.loaded_s = True, time.monotonic()
+            self._inherited = None
 
     def _open_files(self) -> tuple[list[Segment], list[SharedSegment]]:
         """Open the segments and shared segments, and load the tombstones; needs the lock of the files."""
@@ -550,6 +555,21 @@ class ShardState:
             finally:
                 self.file_changes += 1
                 self.unpin(segments)
+
+    def number_all_series(self, is_stopped: Callable[[], bool] = lambda: False) -> None:
+        """Add the series of all files to the index, even if it is short of memory. Raises OSError."""
+        if self.is_numbered:
+            return
+        self.load(is_required=True)
+        with self.lock:
+            names = list(self.made)
+        for name in names:
+            if is_stopped() or self.dropped:
+                return
+            self.number_series(name, is_required=True)
+        with self.lock:
+            # A file can have been adopted in the meantime.
+            self.is_numbered = all(segment.run_series is not None for segment in self.segments())
 
     def _number_segment(self, measurement: Measurement, name: str, segment: Segment) -> None:
         try:

@@ -64,6 +64,8 @@ def _now(services: Services) -> Iterator[Metric]:
     """Metrics that have to be read on the event loop."""
     yield from node.state_families(services)
     yield from cluster.metadata_families(services)
+    limit = services.node.config.data.series_limit
+    yield from storage.series_families(services.writer.admission.rejected_points, limit)
     yield from REQUESTS.collect()
 
 

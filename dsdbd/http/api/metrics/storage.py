@@ -61,6 +61,29 @@ def store_families(stats: Mapping[str, float]) -> Iterator[Metric]:
         {"hit": stats["cache_hits"], "miss": stats["cache_misses"]},
     )
     yield gauge("dsdb_storage_cache_bytes", "Decoded columns that are held for queries.", stats["cache_bytes"])
+    yield gauge("dsdb_series_index_bytes", "Estimated memory of the series index.", stats["series_index_bytes"])
+    yield gauge(
+        "dsdb_series_index_full",
+        "1 while new series are rejected because the series index has used its share of the memory budget.",
+        stats["series_index_full"],
+    )
+    yield counter(
+        "dsdb_series_index_releases_total",
+        "Times that shards were unloaded from the series index, to release deleted or inactive series.",
+        stats["series_index_releases"],
+    )
+
+
+def series_families(rejected_points: Mapping[str, int], limit: int) -> Iterator[Metric]:
+    """Return the metrics of the limits on new series."""
+    yield counters(
+        "dsdb_series_rejected_points_total",
+        "Points of new series that this coordinator dropped because of [data] series-limit (series_limit) or a full "
+        "series index (memory).",
+        "reason",
+        rejected_points,
+    )
+    yield gauge("dsdb_series_limit", "[data] series-limit of this node; 0 if there is no limit.", limit)
 
 
 def database_families(figures: Sequence[Figures]) -> Iterator[Metric]:

@@ -17,6 +17,8 @@ from dsdbd.http.server.responses import error_response, no_content
 from dsdbd.inputs.intake import INLINE_BYTES
 from dsdbd.inputs.prometheus.samples import RemoteWrite
 from dsdbd.inputs.prometheus.write_request import RemoteWriteReader
+from dsdbd.limits import MAX_KNOWN_LABELS_BYTES
+from dsdbd.system.memory_budget import MemoryBudget, Share
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -31,14 +33,18 @@ if TYPE_CHECKING:
 
 _FIRST, _SECOND = "prometheus.WriteRequest", "io.prometheus.write.v2.Request"
 """The names of the messages, which the Content-Type may have."""
+_LABELS_FRACTION = 0.1
+"""The part of the memory for caches that holds label sets."""
 _WRITTEN = "X-Prometheus-Remote-Write-{}-Written"
 
 
 class RemoteWriteHandler:
     """Serves the route. ``packed``: the format of a body of the first version that is not unpacked yet."""
 
-    def __init__(self, write: WriteHandler, limit_bytes: Callable[[], int]) -> None:
-        reader = RemoteWriteReader()
+    def __init__(self, write: WriteHandler, limit_bytes: Callable[[], int], memory: MemoryBudget) -> None:
+        reader = RemoteWriteReader(min(MAX_KNOWN_LABELS_BYTES, memory.limit_bytes(Share.CACHES, _LABELS_FRACTION)))
+        memory.track(Share.CACHES, reader.size_bytes)
+        memory.on_pressure(reader.clear)
         self._handlers = {
             _FIRST: write.serve(_RemoteWriteFormat(reader.read)),
             _SECOND: write.serve(_RemoteWriteFormat(reader.read_2)),

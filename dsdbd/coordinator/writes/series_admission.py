@@ -1,0 +1,284 @@
+"""Decides whether a client's write may create series, before any replica stores it.
+
+An owner rejects new series when its series index is full or a database has reached ``[data] series-limit``. It does
+not reject the batch itself, because replicas would then diverge, and a hint could never be delivered. Instead, the
+coordinator asks the owners first, and drops the same points for all of them. Hints, repair, shard moves and restores
+are not checked.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import Counter
+from typing import TYPE_CHECKING
+
+import msgspec
+import numpy as np
+
+from dsdbd.cluster.health import WARN, Check
+from dsdbd.cluster.metadata_catch_up import reach_index
+from dsdbd.cluster.shard_map import key_of
+from dsdbd.coordinator.writes.field_types import DroppedPoints, filter_rows
+from dsdbd.coordinator.writes.offload import run_or_offload
+from dsdbd.coordinator.writes.shard_mapper import split_by_shard
+from dsdbd.decoding import decode_msgpack
+from dsdbd.errors import DSDBError, Overloaded, RequestError, ShardUnavailable
+from dsdbd.meta.state import lookups
+from dsdbd.model.samples import Samples, count_rows
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+    from collections.abc import Set as AbstractSet
+
+    from dsdbd.cluster.local_node import LocalNode
+    from dsdbd.cluster.local_store import LocalStore
+    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.meta.state import MetaState, RetentionPolicy, Shard
+    from dsdbd.model.columns import Bools, Points
+    from dsdbd.storage import ShardKey, Store
+
+PATH = "/internal/read/series"
+LIMIT, MEMORY = "series_limit", "memory"
+"""The causes of a rejection, as the metrics label them."""
+_SHOWN_KEY_BYTES = 200
+
+
+class SeriesRequest(msgspec.Struct, frozen=True):
+    """The series keys of a write to one shard, by measurement. ``index``: of the coordinator's metadata."""
+
+    shard_id: int
+    index: int
+    series: dict[str, list[bytes]]
+
+
+class SeriesVerdict(msgspec.Struct, frozen=True):
+    """An owner's response. ``known`` and ``rejected`` have one byte for each key of the request, or are empty.
+
+    ``cause`` and ``reason`` explain the rejection. With the cause ``MEMORY``, new fields are also rejected.
+    """
+
+    known: bytes = b""
+    rejected: bytes = b""
+    cause: str = ""
+    reason: str = ""
+
+
+class SeriesAdmission:
+    """Both sides of the check: ``filter`` runs on the coordinator, and ``serve`` on an owner.
+
+    Attributes:
+        rejected_points: The points that this coordinator has dropped, by cause.
+
+    """
+
+    def __init__(self, node: LocalNode, storage: LocalStore, detector: FailureDetector) -> None:
+        self._node = node
+        self._storage = storage
+        self._detector = detector
+        self._shard_ids: tuple[MetaState | None, dict[str, frozenset[int]]] = None, {}
+        self.rejected_points = Counter({LIMIT: 0, MEMORY: 0})
+        node.health.register(self._checks)
+
+    @property
+    def is_restricting(self) -> bool:
+        """Whether this node can reject new series now. Any thread may read it."""
+        store = self._storage.opened
+        return store is not None and bool(
+            self._node.config.data.series_limit or not store.index.memory.accepts_new_series
+        )
+
+    def _checks(self) -> Iterator[Check]:
+        store = self._storage.opened
+        if store is not None and store.index.memory.is_full:
+            yield Check("series", WARN, f"new series are rejected: {self._memory_reason(store)}")
+
+    # --- the coordinator
+
+    async def filter(
+        self, database: str, policy: RetentionPolicy, points: Sequence[Points]
+    ) -> tuple[Sequence[Points], list[DroppedPoints]]:
+        """Return the points that may be stored, and those that were dropped. Shard groups must cover all points.
+
+        Raises Overloaded if an owner is still releasing memory for new series.
+        """
+        restricting = self._detector.restricting_series()
+        if self._node.data_id is not None and (self.is_restricting or self._must_reload(policy, points)):
+            restricting.add(self._node.data_id)
+        if not restricting or not points or database == self._node.config.monitor.store_database:
+            return points, []
+        rows = count_rows(points)
+        by_shard = await run_or_offload(rows, _series_by_shard, points, policy, restricting)
+        found = await asyncio.gather(*(self._check_shard(shard, series, restricting) for shard, series in by_shard))
+        verdicts = [verdict for _, verdict in found if verdict is not None]
+        if not verdicts:
+            return points, []
+        keys = {key for rejected, _ in found for key in rejected}
+        is_full = any(verdict.cause == MEMORY for verdict in verdicts)
+        remaining = await run_or_offload(rows, _without, points, keys, policy if is_full else None)
+        count = rows - count_rows(remaining)
+        if not count:
+            return points, []
+        what = f'series "{min(keys)[:_SHOWN_KEY_BYTES].decode(errors="replace")}"' if keys else "a field"
+        self.rejected_points[verdicts[0].cause] += count
+        return remaining, [DroppedPoints(f"cannot create {what}: {verdicts[0].reason}", count)]
+
+    def _must_reload(self, policy: RetentionPolicy, points: Sequence[Points]) -> bool:
+        """Return whether the points can belong to a local shard that was unloaded."""
+        store = self._storage.opened
+        if store is None or not store.index.release.releases or not points:
+            return False
+        times = [points.time_ns] if type(points) is Samples else [part.time_ns for part in points if len(part)]
+        first_ns, last_ns = min(int(one.min()) for one in times), max(int(one.max()) for one in times)
+        groups = lookups.groups_overlapping(policy, first_ns, last_ns)
+        return any(store.index.must_reload(shard.id) for group in groups for shard in group.shards)
+
+    async def _check_shard(
+        self, shard: Shard, series: dict[str, list[bytes]], restricting: AbstractSet[int]
+    ) -> tuple[list[bytes], SeriesVerdict | None]:
+        """Return the series that an owner rejects and no owner has, and a verdict with the reason, if there is one."""
+        request = SeriesRequest(shard.id, self._node.metadata.state.index, series)
+        verdicts = await asyncio.gather(*(self._ask(one, request) for one in shard.owners if one in restricting))
+        refusal = next((verdict for verdict in verdicts if verdict.cause), None)
+        if refusal is None:
+            return [], None
+        keys = [key for some in series.values() for key in some]
+        rejected = _union([verdict.rejected for verdict in verdicts], len(keys))
+        if rejected.any():
+            # An owner that is waiting for hints does not know all existing series.
+            verdicts += await asyncio.gather(*(self._ask(one, request) for one in set(shard.owners) - restricting))
+            rejected &= ~_union([verdict.known for verdict in verdicts], len(keys))
+        return [keys[position] for position in np.flatnonzero(rejected).tolist()], refusal
+
+    async def _ask(self, owner: int, request: SeriesRequest) -> SeriesVerdict:
+        """Return an owner's verdict. An owner that is unavailable rejects nothing: it gets the points as hints."""
+        node = self._node
+        if owner == node.data_id:
+            return await self._decide(request)
+        address = self._detector.series_check_address(owner)
+        if address is None:
+            return SeriesVerdict()
+        timeout_s = node.config.cluster.shard_writer_timeout_s
+        try:
+            async with asyncio.timeout(timeout_s):
+                body = await node.peers.call(
+                    address, "POST", PATH, msgspec.msgpack.encode(request), timeout_s=timeout_s
+                )
+            return decode_msgpack(body, SeriesVerdict)
+        except Overloaded:
+            raise
+        except (DSDBError, TimeoutError, msgspec.MsgspecError):
+            return SeriesVerdict()
+
+    # --- the owner
+
+    async def serve(self, body: bytes) -> bytes:
+        """Return the verdict on another coordinator's request."""
+        try:
+            request = decode_msgpack(body, SeriesRequest)
+        except msgspec.MsgspecError as error:
+            raise RequestError(f"cannot decode the series check: {error}") from error
+        with contextlib.suppress(ShardUnavailable):
+            await reach_index(self._node, request.index, self._node.config.cluster.shard_writer_timeout_s / 2)
+        return msgspec.msgpack.encode(await self._decide(request))
+
+    async def _decide(self, request: SeriesRequest) -> SeriesVerdict:
+        store, place = self._storage.opened, self._node.shards.get(request.shard_id)
+        if store is None or place is None or self._node.data_id not in place.shard.owners:
+            return SeriesVerdict()
+        database, limit = place.database.name, self._node.config.data.series_limit
+        shard_ids = self._shards_of(database, store) if limit else frozenset()
+        try:
+            return await asyncio.to_thread(self._verdict, store, key_of(place), request, database, shard_ids, limit)
+        except OSError as error:
+            raise ShardUnavailable(f"the series of database {database!r} cannot be read: {error}") from error
+
+    def _verdict(
+        self, store: Store, key: ShardKey, request: SeriesRequest, database: str, shard_ids: frozenset[int], limit: int
+    ) -> SeriesVerdict:
+        memory = store.index.memory
+        known = store.indexed_series(key, request.series)
+        if memory.is_full:
+            return SeriesVerdict(known.tobytes(), (~known).tobytes(), MEMORY, self._memory_reason(store))
+        if not memory.accepts_new_series and not known.all():
+            raise Overloaded(
+                f"nothing was stored: the series index of data node {self._node.data_id} has reached its limit of "
+                f"{memory.limit_bytes >> 20} MiB and is releasing memory; retry later"
+            )
+        if not limit:
+            return SeriesVerdict(known.tobytes())
+        keys = [one for some in request.series.values() for one in some]
+        known, rejected = store.index.limit.admit(database, shard_ids, keys, limit)
+        if not rejected.any():
+            return SeriesVerdict(known.tobytes())
+        reason = (
+            f'database "{database}" has reached the limit of {limit} series on data node {self._node.data_id}; '
+            "raise [data] series-limit, or remove series that you no longer need with DROP SERIES"
+        )
+        return SeriesVerdict(known.tobytes(), rejected.tobytes(), LIMIT, reason)
+
+    def _memory_reason(self, store: Store) -> str:
+        return (
+            f"the series index of data node {self._node.data_id} has used its {store.index.memory.limit_bytes >> 20} "
+            "MiB share of the memory budget; give the node more memory ([data] max-memory), shorten the SHARD DURATION "
+            "of the retention policy, or remove series that you no longer need with DROP SERIES"
+        )
+
+    def _shards_of(self, database: str, store: Store) -> frozenset[int]:
+        state = self._node.metadata.state
+        if self._shard_ids[0] is not state:
+            by_database: dict[str, set[int]] = {}
+            for place in lookups.all_shards(state):
+                by_database.setdefault(place.database.name, set()).add(place.shard.id)
+            self._shard_ids = state, {name: frozenset(ids) for name, ids in by_database.items()}
+            store.index.limit.keep_only(by_database)
+        return self._shard_ids[1].get(database, frozenset())
+
+
+def _union(masks: Sequence[bytes], count: int) -> Bools:
+    union: Bools = np.zeros(count, np.bool_)
+    for mask in masks:
+        if len(mask) == count:
+            union |= np.frombuffer(mask, np.bool_)
+    return union
+
+
+def _series_by_shard(
+    points: Sequence[Points], policy: RetentionPolicy, owners: AbstractSet[int]
+) -> list[tuple[Shard, dict[str, list[bytes]]]]:
+    """Return the series keys by measurement, for each shard of the points that has one of some owners."""
+    by_shard = split_by_shard(points, policy.shard_groups, may_join=True)
+    return [(shard, _series_of(parts)) for shard, parts in by_shard if not owners.isdisjoint(shard.owners)]
+
+
+def _series_of(points: Sequence[Points]) -> dict[str, list[bytes]]:
+    series: dict[str, list[bytes]] = {}
+    if type(points) is Samples:
+        field_of_key = np.zeros(len(points.keys), np.int64)
+        field_of_key[points.key_of] = points.field_of
+        for key, field in zip(points.keys, field_of_key.tolist(), strict=True):
+            series.setdefault(points.fields[field].measurement, []).append(key)
+    else:
+        for part in points:
+            series.setdefault(part.measurement, []).extend(part.series)
+    return series
+
+
+def _without(points: Sequence[Points], keys: AbstractSet[bytes], policy: RetentionPolicy | None) -> Sequence[Points]:
+    """Return the points without those of some series. With a ``policy``, also drop those that have a new field."""
+
+    def is_new(measurement: str, field: str) -> bool:
+        return policy is not None and field not in (policy.schema.get(measurement) or ())
+
+    if type(points) is Samples:
+        marked = np.array([key in keys for key in points.keys], np.bool_)[points.key_of]
+        marked |= np.array([is_new(one.measurement, one.key) for one in points.fields], np.bool_)[points.field_of]
+        return points.without(marked)
+    masks = []
+    for part in points:
+        kept: Bools = np.array([key not in keys for key in part.series], np.bool_)[part.series_index]
+        for field, column in part.fields.items():
+            if is_new(part.measurement, field):
+                kept &= False if column.valid is None else ~column.valid
+        masks.append(kept)
+    return filter_rows(points, masks)[0]

@@ -1,0 +1,60 @@
+"""Memo: caches a function of series names, within a memory limit that all such caches of the process share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable
+from typing import TypeVar
+from weakref import WeakValueDictionary
+
+_Key = TypeVar("_Key", bound=Hashable)
+_Value = TypeVar("_Value")
+_DEFAULT_BYTES = 32 << 20
+_ENTRY_BYTES = 150
+"""The dictionary slot, and the headers of a key and a value."""
+
+
+class MemoLimit:
+    """The memory of several memos, which are all emptied when it exceeds ``max_bytes``."""
+
+    def __init__(self, max_bytes: int = _DEFAULT_BYTES) -> None:
+        self.max_bytes = max_bytes
+        self.size_bytes = 0
+        self.memos: WeakValueDictionary[int, Memo[Hashable, object]] = WeakValueDictionary()
+
+    def add(self, size_bytes: int) -> None:
+        """Make room for a new entry."""
+        if self.size_bytes + size_bytes > self.max_bytes:
+            self.clear()
+        self.size_bytes += size_bytes
+
+    def clear(self) -> None:
+        """Empty all memos."""
+        self.size_bytes = 0
+        for reference in self.memos.valuerefs():
+            if (memo := reference()) is not None:
+                memo.clear()
+
+
+SERIES_MEMOS = MemoLimit()
+
+
+class Memo(dict[_Key, _Value]):
+    """``memo[key]`` returns ``compute(key)``, which is cached unless it raises. Thread-safe.
+
+    Clients choose the length of names, so a limit on the number of entries would not bound the memory.
+    ``size_of`` estimates the bytes that a key and its value take besides their headers.
+    """
+
+    def __init__(
+        self, compute: Callable[[_Key], _Value], size_of: Callable[[_Key, _Value], int], limit: MemoLimit = SERIES_MEMOS
+    ) -> None:
+        self._compute = compute
+        self._size_of = size_of
+        self._limit = limit
+        limit.memos[id(self)] = self  # type: ignore[assignment]
+
+    def __missing__(self, key: _Key) -> _Value:
+        value = self._compute(key)
+        self._limit.add(_ENTRY_BYTES + self._size_of(key, value))
+        self[key] = value
+        return value

@@ -1,0 +1,113 @@
+"""New series are rejected at ``[data] series-limit`` and when the series index is full; existing ones are not."""
+
+from __future__ import annotations
+
+import json
+import socket
+from concurrent.futures import ThreadPoolExecutor
+
+import pyarrow as pa
+
+from tests.inputs.prometheus.requests import request_1, series
+from tests.live.daemons import Cluster, Daemon, free_port, request, wait_until
+
+
+def lines(hosts: range, time_s: int = 1, name: str = "cpu") -> str:
+    return "\n".join(f"{name},host=h{host} value=1 {time_s}" for host in hosts)
+
+
+def write(node: Daemon, body: str, database: str = "d", **params: str) -> int:
+    """Return the number of dropped points."""
+    response = node.write(body, db=database, precision="s", **params)
+    if response.status == 204:
+        return 0
+    assert response.status == 400 and "cannot create" in response.json["error"], response.body
+    return int(response.json["error"].rpartition("dropped=")[2])
+
+
+def series_count(node: Daemon) -> int:
+    return len(node.rows("SHOW SERIES", db="d"))
+
+
+def test_limit_applies_to_new_series_of_one_database(cluster: Cluster) -> None:
+    node = cluster.add(settings={"data": ["series-limit = 10", "max-series-per-database = 1"]}).start()
+    node.rows("CREATE DATABASE d; CREATE DATABASE other")
+    with ThreadPoolExecutor(8) as pool:
+        dropped = list(pool.map(lambda host: write(node, lines(range(host, host + 2))), range(0, 16, 2)))
+    assert sum(dropped) == 6 and series_count(node) == 10
+    assert node.metric("dsdb_series_rejected_points_total", reason="series_limit") >= 6
+    # Another shard, after a restart.
+    node.kill()
+    node.start()
+    assert write(node, lines(range(16), 1_000_000)) == 6
+    assert node.rows("SELECT count(value) FROM cpu", db="d")[0][1] == 20
+    assert write(node, lines(range(1), name="new")) == 1
+    assert node.rows("SHOW FIELD KEYS FROM new", db="d") == []
+    assert write(node, lines(range(10)), "other") == 0
+
+    host = node.rows("SHOW TAG VALUES WITH KEY = host", db="d")[0][1]
+    node.rows(f"DROP SERIES WHERE host = '{host}'", db="d")
+    assert write(node, lines(range(100, 103))) == 2
+    node.rows("DROP DATABASE d; CREATE DATABASE d")
+    assert write(node, lines(range(200, 211))) == 1
+
+
+def test_every_input_reports_the_limit(cluster: Cluster) -> None:
+    port = free_port()
+    graphite = ["enabled = true", f'bind-address = "127.0.0.1:{port}"', 'database = "d"', 'batch-timeout = "10ms"']
+    node = cluster.add(settings={"data": ["series-limit = 1"], "[graphite]": graphite}).start()
+    node.rows("CREATE DATABASE d")
+    assert write(node, lines(range(1))) == 0
+    metric = {"name": "m", "gauge": {"dataPoints": [{"timeUnixNano": "1", "asDouble": 1}]}}
+    bodies = {
+        "/api/v1/prom/write": pa.compress(request_1(series({"__name__": "m"}, (1, 1.0))), "snappy", asbytes=True),
+        "/api/v2/write": b"m value=1",
+        "/otlp/v1/metrics": json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]}).encode(),
+    }
+    for path, body in bodies.items():
+        headers = {"Content-Type": "application/x-protobuf" if "prom" in path else "application/json"}
+        response = request("POST", node.url(path, db="d", bucket="d"), body, headers)
+        # OTLP reports rejected points as a partial success, which clients do not retry either.
+        assert response.status == (200 if "otlp" in path else 400), (path, response.body)
+        assert b"has reached the limit of 1 series" in response.body, path
+    with socket.create_connection(("127.0.0.1", port)) as connection:
+        connection.sendall(b"a.b 1 1\n")
+    wait_until(lambda: "has reached the limit of 1 series" in node.log, "the listener logs the rejection")
+    assert series_count(node) == 1
+
+
+def test_replicas_store_the_same_points_and_hints_are_not_rejected(cluster: Cluster) -> None:
+    first, second = cluster.grow(2, settings={"data": ["series-limit = 100"]})
+    limited = cluster.add(join=[first.meta_address], settings={"data": ["series-limit = 5"]}).start()
+    first.rows("CREATE DATABASE d WITH REPLICATION 3")
+    write(limited, lines(range(5)), consistency="all")
+    assert write(first, lines(range(8), 2), consistency="all") == 3
+
+    limited.kill()
+    assert write(first, lines(range(8), 3), consistency="quorum") == 0
+    limited.start()
+    for node in (first, second, limited):
+        wait_until(lambda node=node: node.metric("dsdb_database_series", database="d") == 8, "replicas are equal", 60)
+    assert write(limited, lines(range(9), 4), consistency="quorum") == 1
+    assert second.rows("SELECT count(value) FROM cpu", db="d")[0][1] == 5 + 5 + 8 + 8
+
+
+def test_full_index_rejects_only_new_series_until_some_are_dropped(cluster: Cluster) -> None:
+    node = cluster.add(settings={"data": ['max-memory = "256m"']}).start()
+    node.rows("CREATE DATABASE d")
+
+    def batch(number: int, time_s: int = 1) -> str:
+        return "\n".join(f"cpu,batch=b{number},pod={number}-{pod:04000} value=1 {time_s}" for pod in range(200))
+
+    def is_rejected(body: str) -> bool:
+        response = wait_until(lambda: (r := node.write(body, db="d", precision="s")).status != 503 and r, "no 503", 60)
+        assert response.status == 204 or "share of the memory budget" in response.json["error"], response.body
+        return response.status != 204
+
+    accepted = next(number for number in range(200) if is_rejected(batch(number)))
+    assert node.metric("dsdb_series_index_full") == 1
+    assert not is_rejected(batch(0, 2))
+    assert is_rejected(batch(0, 3).replace("value=", "other="))
+    node.rows("DROP SERIES WHERE batch != 'b0'", db="d")
+    wait_until(lambda: not is_rejected(batch(accepted)), "the dropped series are released", 60)
+    assert node.rows("SELECT count(value) FROM cpu", db="d")[0][1] == 600
