@@ -53,20 +53,23 @@ def test_limit_applies_to_new_series_of_one_database(cluster: Cluster) -> None:
 
 
 def test_every_input_reports_the_limit(cluster: Cluster) -> None:
-    port = free_port()
+    port, opentsdb_port = free_port(), free_port()
+    opentsdb = ["enabled = true", f'bind-address = "127.0.0.1:{opentsdb_port}"', 'database = "d"']
     graphite = ["enabled = true", f'bind-address = "127.0.0.1:{port}"', 'database = "d"', 'batch-timeout = "10ms"']
-    node = cluster.add(settings={"data": ["series-limit = 1"], "[graphite]": graphite}).start()
+    node = cluster.add(settings={"data": ["series-limit = 1"], "[graphite]": graphite, "[opentsdb]": opentsdb}).start()
     node.rows("CREATE DATABASE d")
     assert write(node, lines(range(1))) == 0
     metric = {"name": "m", "gauge": {"dataPoints": [{"timeUnixNano": "1", "asDouble": 1}]}}
     bodies = {
         "/api/v1/prom/write": pa.compress(request_1(series({"__name__": "m"}, (1, 1.0))), "snappy", asbytes=True),
         "/api/v2/write": b"m value=1",
-        "/otlp/v1/metrics": json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]}).encode(),
+        "/api/put": json.dumps({"metric": "m", "timestamp": 1, "value": 1, "tags": {"a": "b"}}).encode(),
+        "/otlp/d/v1/metrics": json.dumps({"resourceMetrics": [{"scopeMetrics": [{"metrics": [metric]}]}]}).encode(),
     }
+    urls = {"/api/put": f"http://127.0.0.1:{opentsdb_port}/api/put"}
     for path, body in bodies.items():
         headers = {"Content-Type": "application/x-protobuf" if "prom" in path else "application/json"}
-        response = request("POST", node.url(path, db="d", bucket="d"), body, headers)
+        response = request("POST", urls.get(path) or node.url(path, db="d", bucket="d"), body, headers)
         # OTLP reports rejected points as a partial success, which clients do not retry either.
         assert response.status == (200 if "otlp" in path else 400), (path, response.body)
         assert b"has reached the limit of 1 series" in response.body, path
