@@ -1,112 +1,175 @@
-"""Removes passwords from texts: from log lines, and from statements and errors that are shown to others."""
+"""Removes passwords from log lines, and from statements and errors that are shown to other users. Pure.
+
+A string is searched as it is, and again after each round of percent-decoding. Each search returns ranges, which are
+mapped back to the original string and removed together. The patterns therefore need not know any encoding, and one
+search cannot mislead another.
+"""
 
 from __future__ import annotations
 
+import bisect
 import re
-from urllib.parse import unquote
+from typing import TYPE_CHECKING
+from urllib.parse import unquote, unquote_plus
 
 from dsdbd.text.typed_text import plain_text
 
-REDACTED = "[REDACTED]"
+if TYPE_CHECKING:
+    from collections.abc import Iterator
 
-# Statements appear as typed and percent-encoded in URLs; both spellings of blanks, quotes and backslashes count.
-_BLANK = r"(?:\s|\+|%20|%0[9AD])"
-# A text ends with the spelling of the quote it began with: in plain text %27 is part of a password. %5C after a plain
-# quote is a backslash in a URL and three letters elsewhere; as both are possible, it hides the rest.
-_PLAIN_TEXT = r"{quote}(?:\\.|(?!{quote}|%5C).)*+(?:{quote}|%5C.*)?"
-_ENCODED_TEXT = r"{quote}(?:(?:\\|%5C)(?:%[0-9A-F]{2}|.)|(?!{quote}).)*+(?:{quote})?"
-_TEXT = "|".join(
-    form.replace("{quote}", quote)
-    for form, quotes in ((_PLAIN_TEXT, ("'", '"')), (_ENCODED_TEXT, ("%27", "%22")))
-    for quote in quotes
-)
-_PLAIN_NAME = r'"(?:\\.|(?!").)*+"'
-_NAME = rf"(?:{_PLAIN_NAME}|{_ENCODED_TEXT.replace('{quote}', '%22')}|(?:(?!=|%3D|{_BLANK}).)++)"
+REDACTED = "[REDACTED]"
+_MAX_DECODINGS = 3
+"""The daemon decodes once. A URL in a statement or in a Referer adds one round, and a careless proxy another."""
+_MAX_PASSWORDS = 16
+"""Each occurrence of the word may cost a scan to the end. With more of them, everything after the first is hidden."""
+
+_Range = tuple[int, int]
 _FLAGS = re.IGNORECASE | re.DOTALL
-_WORD = re.compile("password", re.IGNORECASE)
-_COMMENT = re.compile(r"(?:/|%2F)(?:\*|%2A)|--", re.IGNORECASE)
-_SET_PASSWORD = re.compile(
-    rf"(set{_BLANK}++password(?:{_BLANK}++for(?={_BLANK}))?+)(?:({_BLANK}*+{_NAME}{_BLANK}*+(?:=|%3D){_BLANK}*+)(?:{_TEXT}|[^\s&;]+)|.*)",
-    _FLAGS,
+
+# Adjacent strings are one value, because SQL escapes a quote by doubling it. An unclosed string extends to the end.
+_STRING = r"""(?:(?:e|u&)?(?:(?:'(?:\\.|[^'])*+'?)++|(?:"(?:\\.|[^"])*+"?)++)|\$\w*+\$.*|\\.*)"""
+_NAME = r"""(?:"(?:\\.|[^"])*+"?|[^\s="])++"""
+_PASSWORD = re.compile("password", re.IGNORECASE)
+_COMMENT = re.compile(r"/\*|--")
+_PASSWORD_PATTERNS = tuple(
+    re.compile(pattern, _FLAGS)
+    for pattern in (
+        rf"set\s++password(?:\s++for\b)?+\s*+(?:{_NAME}\s*+=\s*+({_STRING}|[^\s&;]+)|(.*))",
+        # A comment may separate SET from PASSWORD.
+        rf"password\s++for\s*+{_NAME}\s*+=\s*+({_STRING})",
+        rf"password\s*+(?:[=:]\s*+)?({_STRING})",
+        # These are not valid statements, but contain a password nevertheless.
+        r"with\s++password\s++(?!['\"])([^\s&;]+)",
+        r"password=(?!['\"])([^\s&'\"]+)",
+    )
 )
-# The sign belongs into SET PASSWORD only, and people write it here, too.
-_WITH_PASSWORD = re.compile(rf"(password{_BLANK}*+(?:(?:=|:|%3D|%3A){_BLANK}*+)?)(?:{_TEXT})", _FLAGS)
-# Without quotes it is no statement, and a password all the same.
-_WITH_PLAIN_PASSWORD = re.compile(rf"(with{_BLANK}++password{_BLANK}++)(?:(?!{_BLANK}|[&;]).)++", _FLAGS)
-# A mistyped CREATE USER has its password somewhere behind the name. HTTP/ begins the rest of an access line.
-_MAKE_USER = re.compile(
-    rf"((?:create|alter){_BLANK}++user{_BLANK}++{_NAME}{_BLANK}++)"
-    rf"(?!(?:with{_BLANK}++)?(?:password|/|%2F|--)|\[REDACTED|HTTP/).+",
-    _FLAGS,
+# A mistyped CREATE USER has its password somewhere after the name. HTTP/ starts the rest of an access log line.
+# The empty alternative consumes the name, which keeps the search linear.
+_CREATE_USER = re.compile(
+    rf"(?:create|alter)\s++user\s++{_NAME}(?:\s++(?!(?:with\s++)?(?:password|/|--)|\[REDACTED|HTTP/)(.+)|())", _FLAGS
 )
-_BEYOND_ASCII = re.compile(r"(?:[^\x00-\x7f]|%[C-F]).*", _FLAGS)
-_PARAMETERS = frozenset(("p", "%70", "%50"))
-_PARAMETER = re.compile(r"((?:^|[?&;])(?:p|%[57]0)=)[^&\s\"']+", re.IGNORECASE)
-# Names of secrets in parameters of other programs and proxies.
-_SECRETS = "pass|pwd|token|secret|auth|api[_-]?key"
-_SECRET_WORD = re.compile(_SECRETS)
-_SECRET = re.compile(rf"((?:^|[?&;])(?>[\w.-]*?(?:{_SECRETS}))[\w.-]*+=)[^&\s\"']+", re.IGNORECASE)
-_AUTHORIZATION = re.compile(r"(authorization['\"]?\s*[:=,]).*", _FLAGS)
-# Values that are bound to a statement: any of them may be a password.
-_BOUND = re.compile(r"((?:^|[?&])params=)[^&\s]+", re.IGNORECASE)
-# Up to the last @: a password may have one.
-_USERINFO = re.compile(r"(://[^/\s:@]*:)[^/\s]+(?=@)")
-# A URL in a statement that is itself in a URL: it may have passwords in its parameters, too.
-_ENCODED_URL = re.compile(r"(%3A(?:%2F|/){2})[^&\s]+", re.IGNORECASE)
+_SQL_SECRET = re.compile(rf"(?:secret(?:_access_key)?|_token)\s*+(?:(?:=|to\b)\s*+)?(?=['$])({_STRING})", _FLAGS)
+_AUTHORIZATION = re.compile(r"authorization['\"]?\s*+[:=,] ?(.*)", _FLAGS)
+# A password may contain @, and a key for S3 may contain /. The last form is a URL that was truncated.
+_USERINFO = re.compile(
+    r"""://[^/\s:\[]*+:(?:([^/\s]+)@|(?!\d*+(?:[/\s'",;)]|$))((?:(?!://).)+)@|([^/\s…]++)…)""",
+)
+_QUOTED_URL = re.compile(r"""(['"])\w{1,10}://""")
+_PARAMETER_NAME = re.compile(r"(?:^|[?&;#])([^=?&;#\s]++)=")
+_PARAMETER_VALUE = re.compile(r"[^& \t\r\n]++")
+# Any value that ``params`` binds to a statement may be a password. The other names are used by proxies and by S3.
+_SECRET_NAME = re.compile(r"^(?:p|params)$|pass|pwd|token|secret|auth|api[_-]?key|signature|credential", re.IGNORECASE)
+_PLAIN_NAME = re.compile(r"[\w.\[\]-]++")
+_NON_ASCII = re.compile(r"[^\x00-\x7f]")
+_ESCAPES = re.compile(r"(?:%[0-9a-f]{2})++", re.IGNORECASE)
+
+_CLUES = re.compile(
+    "pass|pwd|token|secret|auth|api|signature|credential|params|create|alter|:/|:%2f|(?<![g-z])p(?:=|%3d)"
+    "|%(?:25|3a[/%]|[46][1-9a-f]|[57][0-9a]|[89a-f])"
+)
+"""A lowercase ASCII string without any of these has no secret, not even after decoding. Most strings have none."""
+_LOGIN = re.compile(r"([?&]p=)[^& \t\r\n]++")
 
 
 class RedactedText(str):
-    """A text from which ``redact`` has removed the passwords, so that it need not be searched again."""
+    """A string from which ``redact`` has removed the passwords, so that it need not be searched again."""
 
     __slots__ = ()
 
 
 def redact(text: str) -> str:
-    """Remove passwords from a text: those of CREATE USER, SET PASSWORD, URL parameters and ``user:password@``.
+    """Return a string without the secrets in its statements, URL parameters and URLs, however they are encoded.
 
-    The values that the URL parameter ``params`` binds to a statement are removed, too.
-    It removes too much rather than too little: a quote that is never closed, a SET PASSWORD that cannot be parsed
-    and a comment anywhere behind the word password hide the rest of the text. So does the first letter beyond ASCII in
-    a statement with a password that was pasted from a web page.
+    It removes too much rather than too little. An unclosed quote, a SET PASSWORD that cannot be parsed and a comment
+    after the word "password" hide the rest of the string. So does the first non-ASCII character of a statement with a
+    password that was pasted from a web page.
     """
-    if type(text) is RedactedText:
+    if type(text) is RedactedText or (text.isascii() and not _CLUES.search(text.lower())):
         return text
-    if _BEYOND_ASCII.search(text) and _has_pasted_password(unquote(text)):
-        text = _BEYOND_ASCII.sub(REDACTED, text)
-    # Few texts have a password.
+    # Many clients send the parameter with every request, and usually no other secret.
+    if text.isascii() and not _CLUES.search(_LOGIN.sub("", text).lower()):
+        return _LOGIN.sub(rf"\1{REDACTED}", text)
+    parts, done = [], -1
+    for start, end in sorted(_secrets_in_any_encoding(text, _MAX_DECODINGS)):
+        if start > done:
+            parts += text[max(done, 0) : start], REDACTED
+        done = max(done, end)
+    return "".join(parts) + text[done:] if parts else text
+
+
+def _secrets_in_any_encoding(text: str, decodings: int) -> list[_Range]:
+    ranges = [(start, end) for start, end in _secrets(text) if start < end]
+    decoded = unquote_plus(text, errors="surrogateescape") if decodings else text
+    if decoded != text and (inner := _secrets_in_any_encoding(decoded, decodings - 1)):
+        ranges += _before_decoding(text, inner)
+    return ranges
+
+
+def _before_decoding(text: str, ranges: list[_Range]) -> list[_Range]:
+    """Map ranges of the decoded string to ranges of ``text``."""
+    # From the decoded offset ``starts[i]`` on, the original offset is greater by ``shifts[i]``.
+    starts, shifts = [0], [0]
+    for run in _ESCAPES.finditer(text):
+        for offset, character in enumerate(unquote(run[0], errors="surrogateescape"), run.start() - shifts[-1] + 1):
+            starts.append(offset)
+            shifts.append(shifts[-1] + 3 * len(character.encode(errors="surrogateescape")) - 1)
+
+    def original(offset: int) -> int:
+        return offset + shifts[bisect.bisect_right(starts, offset) - 1]
+
+    return [(original(start), original(end)) for start, end in ranges]
+
+
+def _secrets(text: str) -> Iterator[_Range]:
+    """Yield the ranges of the secrets in a string, without decoding it."""
     folded = text.casefold()
-    if "password" in folded and (word := _WORD.search(text)):
-        if _COMMENT.search(text, word.end()):
-            text = f"{text[: word.end()]} {REDACTED}"
-        text = _SET_PASSWORD.sub(lambda match: f"{match[1]}{match[2] or ' '}{REDACTED}", text)
-        text = _WITH_PASSWORD.sub(rf"\1{REDACTED}", text)
-        text = _WITH_PLAIN_PASSWORD.sub(rf"\1{REDACTED}", text)
-    if "authorization" in folded:
-        text = _AUTHORIZATION.sub(rf"\1 {REDACTED}", text)
-    if "user" in folded and ("create" in folded or "alter" in folded):
-        text = _MAKE_USER.sub(rf"\1{REDACTED}", text)
-    if "=" in folded:
-        text = _without_parameters(text, folded)
-    if "%3a" in folded:
-        text = _ENCODED_URL.sub(rf"\1{REDACTED}", text)
-    return _USERINFO.sub(rf"\1{REDACTED}", text) if "://" in text else text
+    if not text.isascii() and _has_pasted_password(text) and (first := _NON_ASCII.search(text)):
+        yield first.start(), len(text)
+    if "password" in folded:
+        yield from _passwords(text)
+    for pattern, is_possible in (
+        (_CREATE_USER, "user" in folded),
+        (_SQL_SECRET, "secret" in folded or "_token" in folded),
+        (_AUTHORIZATION, "authorization" in folded),
+        (_USERINFO, "://" in folded),
+    ):
+        if is_possible:
+            yield from (found.span(found.lastindex or 0) for found in pattern.finditer(text))
+    if "=" in text:
+        yield from _secret_parameters(text)
+
+
+def _passwords(text: str) -> Iterator[_Range]:
+    word = _PASSWORD.search(text)
+    if word is None:
+        return
+    if _COMMENT.search(text, word.end()):
+        yield word.end() + text[word.end()].isspace(), len(text)
+    if len(_PASSWORD.findall(text)) > _MAX_PASSWORDS:
+        yield word.end(), len(text)
+        return
+    for pattern in _PASSWORD_PATTERNS:
+        for found in pattern.finditer(text):
+            start, end = found.span(found.lastindex or 0)
+            # A match that contains the word twice may have started in a name or comment, and misread the quotes.
+            yield start, end if len(_PASSWORD.findall(found[0])) == 1 else len(text)
 
 
 def _has_pasted_password(text: str) -> bool:
-    """Whether a statement about a user has blanks, quotes or invisible characters that only ``plain_text`` knows."""
+    """Return whether a statement about a user has spaces, quotes or other characters that ``plain_text`` replaces."""
     plain = plain_text(text)
     folded = plain.casefold()
     return plain != text and ("password" in folded or ("user" in folded and ("create" in folded or "alter" in folded)))
 
 
-def _without_parameters(text: str, folded: str) -> str:
-    """Remove the values of secret URL parameters. Only the names are searched, which are short."""
-    parts = folded.replace("?", "&").replace(";", "&").split("&")
-    names = [name for part in parts if "=" in part and " " not in (name := part.partition("=")[0])]
-    if not names:
-        return text
-    if not _PARAMETERS.isdisjoint(names):
-        text = _PARAMETER.sub(rf"\1{REDACTED}", text)
-    if _SECRET_WORD.search("&".join(names)):
-        text = _SECRET.sub(rf"\1{REDACTED}", text)
-    return _BOUND.sub(rf"\1{REDACTED}", text) if "params" in names else text
+def _secret_parameters(text: str) -> Iterator[_Range]:
+    """Yield the values of secret URL parameters. A value ends at "&" or a space; it may contain ";" and quotes."""
+    quoted_url = _QUOTED_URL.search(text)
+    position = 0
+    while parameter := _PARAMETER_NAME.search(text, position):
+        position, name = parameter.end(), unquote(parameter[1])
+        is_secret = _SECRET_NAME.search(name) and _PLAIN_NAME.fullmatch(name)
+        if is_secret and (value := _PARAMETER_VALUE.match(text, position)):
+            closes_url = quoted_url is not None and quoted_url.start() < position and value[0].endswith(quoted_url[1])
+            yield position, value.end() - closes_url
+            position = value.end()

@@ -68,3 +68,8 @@ def test_advice_is_searched_for_a_long_statement() -> None:
     assert advice("Parser", "syntax error", long_text("time(", "1"), 1) == ""
     text = long_text("a IN (", " ", "(b")
     assert advice("Binder", 'Referenced column "b" not found', text, len(text)) == ""
+
+
+@pytest.mark.parametrize("unit", ['password for \\"', 'create user \\"', "://a:/ ", "%70=a;"])
+def test_a_long_string_is_searched_for_passwords(unit: str) -> None:
+    assert redact(long_text("?p=a&", unit)).startswith(f"?p={REDACTED}&")

@@ -5,12 +5,15 @@ from __future__ import annotations
 import re
 import time
 import urllib.parse
+from random import Random
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from dsdbd.influxql import parse
 from dsdbd.text.redaction import REDACTED, redact
+from tests.helpers.passwords import encode, leaks, new_password, spell_parameters, spell_statement
 
 
 @pytest.mark.parametrize(
@@ -32,7 +35,7 @@ from dsdbd.text.redaction import REDACTED, redact
         ("WITH PASSWORD /* c */ 'p'", "WITH PASSWORD [REDACTED]"),
         ("WITH PASSWORD -- c\n 'p'", "WITH PASSWORD [REDACTED]"),
         ("SET PASSWORD FOR /* c */ x = 'p'; SHOW USERS", "SET PASSWORD [REDACTED]"),
-        ("/query?q=WITH+PASSWORD+%2F%2A+c+%2A%2F+%27p%27", "/query?q=WITH+PASSWORD [REDACTED]"),
+        ("/query?q=WITH+PASSWORD+%2F%2A+c+%2A%2F+%27p%27", "/query?q=WITH+PASSWORD+[REDACTED]"),
         ('WITH PASSWORD "p"', "WITH PASSWORD [REDACTED]"),
         ("WITH PASSWORD 'a%27b' WITH ALL", "WITH PASSWORD [REDACTED] WITH ALL"),
         ("WITH PASSWORD ''", "WITH PASSWORD [REDACTED]"),
@@ -57,7 +60,7 @@ from dsdbd.text.redaction import REDACTED, redact
         ("/query?q=SET+PASSWORD+FOR+%22a%22+%3D+%27p%27&db=d", "/query?q=SET+PASSWORD+FOR+%22a%22+%3D+[REDACTED]&db=d"),
         ("http://joe:secret@dsdb1:8088/query", "http://joe:[REDACTED]@dsdb1:8088/query"),
         ("http://joe:p@ss@dsdb1:9 http://a:9", "http://joe:[REDACTED]@dsdb1:9 http://a:9"),
-        ("/query?q=WITH%20PASSWORD%20'a%5C'b'&db=d", "/query?q=WITH%20PASSWORD%20[REDACTED]"),
+        ("/query?q=WITH%20PASSWORD%20'a%5C'b'&db=d", "/query?q=WITH%20PASSWORD%20[REDACTED]&db=d"),
         ("SET PASSWORD FOR 'x' 'p'; SHOW USERS", "SET PASSWORD FOR [REDACTED]"),
         (
             "create user u with  password  'it\\'s' WITH ALL PRIVILEGES",
@@ -77,9 +80,32 @@ from dsdbd.text.redaction import REDACTED, redact
             "/write?db=d;p=x&pwd=x&X-Auth-Token=x&rp=a",
             "/write?db=d;p=[REDACTED]&pwd=[REDACTED]&X-Auth-Token=[REDACTED]&rp=a",
         ),
-        ("/query?q=ALL+%27http%3A%2F%2Fu%3Ax%40h%2F%3Fp%3Dx%27&db=d", "/query?q=ALL+%27http%3A%2F%2F[REDACTED]&db=d"),
+        (
+            "/query?q=ALL+%27http%3A%2F%2Fu%3Ax%40h%2F%3Fp%3Dx%27&db=d",
+            "/query?q=ALL+%27http%3A%2F%2Fu%3A[REDACTED]%40h%2F%3Fp%3D[REDACTED]%27&db=d",
+        ),
         ("SET PASSWORD format = 'p'", "SET PASSWORD format = [REDACTED]"),
+        # Other spellings that the daemon accepts.
+        ("/query?%70=a%26b&u=joe", "/query?%70=[REDACTED]&u=joe"),
+        ("/query?p='a\"b;c&u=joe", "/query?p=[REDACTED]&u=joe"),
+        ("/query?p%61rams=%7B%7D&u=joe", "/query?p%61rams=[REDACTED]&u=joe"),
+        ("/query?q=%C3%A4+WITH+PASS%57ORD+%27%C3%A4'&db=d", "/query?q=%C3%A4+WITH+PASS%57ORD+[REDACTED]&db=d"),
+        ("/go?to=%2Fquery%3F%2570%3Dx%26db%3Dd", "/go?to=%2Fquery%3F%2570%3D[REDACTED]%26db%3Dd"),
+        ("SET/**/PASSWORD FOR a = 'p'; SHOW USERS", "SET/**/PASSWORD FOR a = [REDACTED]; SHOW USERS"),
+        ("CREATE USER \"password '\" WITH PASSWORD 'p'", 'CREATE USER "password [REDACTED]'),
+        # SQL, and URLs with credentials.
+        ("ALTER ROLE a PASSWORD 'it''s' LOGIN", "ALTER ROLE a PASSWORD [REDACTED] LOGIN"),
+        ("ALTER ROLE a PASSWORD E'p' LOGIN", "ALTER ROLE a PASSWORD [REDACTED] LOGIN"),
+        ("ALTER ROLE a PASSWORD $$p q$$", "ALTER ROLE a PASSWORD [REDACTED]"),
+        ("CREATE SECRET (TYPE s3, SECRET 'p')", "CREATE SECRET (TYPE s3, SECRET [REDACTED])"),
+        ("ATTACH 'host=h password=p user=u'", "ATTACH 'host=h password=[REDACTED] user=u'"),
+        ("s3://key:a/b+c@bucket/path", "s3://key:[REDACTED]@bucket/path"),
+        ("http://a@example.org:p@host", "http://a@example.org:[REDACTED]@host"),
+        ("http://joe:trunca…", "http://joe:[REDACTED]…"),
+        ("https://s3/a?X-Amz-Signature=x&b=c", "https://s3/a?X-Amz-Signature=[REDACTED]&b=c"),
         # Nothing to hide.
+        ("http://dsdb1:8088/query?q=a@b", "http://dsdb1:8088/query?q=a@b"),
+        ("/write?db=d&rp=a&precision=s", "/write?db=d&rp=a&precision=s"),
         ("SELECT password FROM m WHERE a = 'p'", "SELECT password FROM m WHERE a = 'p'"),
         ("CREATE USER u WITH PASSWORD ; SHOW USERS", "CREATE USER u WITH PASSWORD ; SHOW USERS"),
         ("the password for joe is wrong", "the password for joe is wrong"),
@@ -128,7 +154,21 @@ def test_redaction_takes_linear_time() -> None:
         "create user a ",
         "%3A//",
         "://a:",
+        "://a:/",
+        "%25",
+        "secret '",
     ):
         started = time.perf_counter()
         redact(piece * (20_000 // len(piece)))
         assert time.perf_counter() - started < 10, piece
+
+
+def test_no_accepted_spelling_survives_redaction() -> None:
+    random = Random(31)
+    for _ in range(1000):
+        password = new_password(random)
+        statement = spell_statement(random, password)
+        assert [getattr(one, "password", None) for one in parse(statement)][-1] == password
+        target = f"/query?{spell_parameters(random, {'u': 'a', 'p': password, 'q': statement})}"
+        for text in (statement, target, f"http://proxy/?to={encode(random, target)}"):
+            assert not leaks(redact(text)), text

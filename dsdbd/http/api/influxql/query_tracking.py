@@ -18,7 +18,7 @@ from dsdbd.influxql import ast, ast_show, parse
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.influxql.privileges import referenced_databases
 from dsdbd.limits import MAX_LOGGED_HEADER_CHARS, MAX_SHOWN_QUERY_CHARS
-from dsdbd.text.redaction import RedactedText, redact
+from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -40,7 +40,7 @@ def log_statement(text: str, database: str, user: str | None, remote: str, reque
     """Log the text of a request; the access log has the same request id."""
     log.info(
         "statement",
-        text=RedactedText(redact(text)),
+        text=text,
         database=database,
         user=user or "-",
         remote=remote,
