@@ -59,8 +59,9 @@ reference: setup ## the whole table and random statements beside an influxd: mak
 	$(BIN)/python -m tests.reference --seed $(or $(SEED),1) --count $(or $(N),2000)
 
 # Without SEED, every run uses new seeds.
-soak: setup      ## search for bugs with the model-based test, property tests and fuzzers: make soak MINUTES=30
-	$(BIN)/python -m tests.soak --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED))
+soak: setup      ## test the manual on the package, then search for bugs with random tests: make soak MINUTES=30
+	$(BIN)/pytest -x tests/packaging/manual/full.py; manual=$$?; \
+	$(BIN)/python -m tests.soak --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) && exit $$manual
 
 # SEED chooses the faults. Needs root, iproute2 and iptables. docs/fault-campaign.md says what is done and checked.
 fault: setup     ## break nodes for a while and check what they hold: make fault MINUTES=40 SEED=7

@@ -16,6 +16,7 @@ from dsdbd.backup.create import Backup
 from dsdbd.backup.flags import BACKUP_USAGE, RESTORE_USAGE, parse_backup, parse_restore
 from dsdbd.backup.restore import Restore
 from dsdbd.backup.verify import list_backups, verify_backup
+from dsdbd.system.accounts import become_service_in
 from dsdbd.system.directories import refusal
 
 if TYPE_CHECKING:
@@ -39,6 +40,8 @@ def _run_backup(words: Sequence[str], environ: Mapping[str, str]) -> int:
     if options is None:
         sys.stdout.write(BACKUP_USAGE)
         return 0
+    # Scheduled backups could not read the files that root adds to their directory.
+    become_service_in(options.destination)
     client = BackupClient(options.server, _report)
     try:
         Backup(options, client, _report).run()
@@ -57,6 +60,7 @@ def _run_restore(words: Sequence[str], environ: Mapping[str, str]) -> int:
     if options is None:
         sys.stdout.write(RESTORE_USAGE)
         return 0
+    become_service_in(options.destination)
     if options.lists:
         list_backups(options, _print)
         return 0

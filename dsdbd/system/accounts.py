@@ -6,7 +6,19 @@ import os
 import pwd
 from pathlib import Path
 
+from dsdbd.system.config_discovery import ACCOUNT
+
 _SERVICE_UMASK = 0o027
+
+
+def become_service_in(directory: str) -> None:
+    """If this process runs as root and the service's account owns ``directory``, continue as that account."""
+    try:
+        is_of_service = Path(directory).owner() == ACCOUNT
+    except (OSError, KeyError):
+        return
+    if is_of_service:
+        become_owner(Path(directory))
 
 
 def become_owner(path: Path) -> None:

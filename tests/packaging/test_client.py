@@ -15,8 +15,8 @@ import pytest
 
 from dsdbd.version import VERSION
 from tests.live.daemons import Cluster
-from tests.packaging.machine import REPOSITORY
 
+REPOSITORY = Path(__file__).resolve().parents[2]
 LIBRARIES = Path(pyarrow.__file__).parents[1]
 BEGIN = """
 import datetime, sys

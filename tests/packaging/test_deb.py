@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import grp
-import pwd
 import re
 import subprocess
 import tarfile
@@ -11,32 +9,17 @@ from pathlib import Path
 
 import pytest
 
-from tests.packaging.machine import (
-    PROGRAMS,
-    REPOSITORY,
-    InstalledPackage,
-    answers,
-    daemon_pids,
-    policy,
-    run,
-    wait_until,
-)
+from tests.packaging.hosts import ENVIRON, Host
 
-PING = "http://127.0.1.1:8088/ping"
-SETTINGS = """\
-DSDB_BIND_ADDRESS="127.0.1.1:8088"
-DSDB_META_BIND_ADDRESS="127.0.1.1:8088"
-DSDB_META_HTTP_BIND_ADDRESS="127.0.1.1:8091"
-DSDB_HTTP_BIND_ADDRESS="127.0.1.1:8088"
-DSDB_HTTP_ALIAS_BIND_ADDRESS="127.0.1.1:8086"
-DSDB_HOSTNAME="127.0.1.1"
-"""
+REPOSITORY = Path(__file__).resolve().parents[2]
+PROGRAMS = Path("/usr/bin/dsdbd"), Path("/usr/bin/dsdb")
+INSTALL = "dpkg --install --force-confold dist/dsdb_*.deb"
+DAEMONS = "pgrep -f '^/usr/bin/python3 -IS /usr/bin/dsdbd' || true"
 CONFFILES = {"/etc/cron.d/dsdb", "/etc/default/dsdb", "/etc/init.d/dsdb", "/etc/logrotate.d/dsdb"}
 
-whole_program = pytest.mark.skipif(
-    not all((REPOSITORY / path).exists() for path in ("dsdbd/main.py", "dsdb_cli/main.py")),
-    reason="this tree has no dsdbd/main.py or no dsdb_cli/main.py",
-)
+
+def run(*command: str | Path, check: bool = True) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(command, capture_output=True, text=True, env=ENVIRON, timeout=120, check=check)
 
 
 @pytest.fixture(scope="module")
@@ -89,99 +72,93 @@ def test_no_file_names_the_machine_that_built_it(built_deb: Path, tmp_path: Path
     assert (found.returncode, found.stdout) == (1, "")
 
 
-def test_installing_starts_and_enables_nothing(installed_package: InstalledPackage) -> None:
-    assert "DSDB is installed and not started. Start it: service dsdb start" in installed_package.install_output
-    assert daemon_pids() == []
-    assert installed_package.service("status", check=False).returncode == 3
-    assert list(Path("/etc").glob("rc?.d/*dsdb*")) == []
-    assert list(Path("/etc/systemd/system").glob("**/dsdb*")) == []
-    account = pwd.getpwnam("dsdb")
-    assert account.pw_shell.endswith("nologin")
-    assert grp.getgrgid(account.pw_gid).gr_name == "dsdb"
-    for path, mode in {"/var/lib/dsdb": 0o750, "/var/log/dsdb": 0o750, "/var/log/dsdb/dsdb.log": 0o640}.items():
-        found = Path(path).stat()
-        assert (found.st_mode & 0o777, found.st_uid, found.st_gid) == (mode, account.pw_uid, account.pw_gid)
-    assert Path("/var/log/dsdb/dsdbd.log").readlink() == Path("dsdb.log")
-    assert Path("/etc/dsdb/dsdb.conf").read_bytes() == (REPOSITORY / "etc" / "dsdb.conf.example").read_bytes()
+@pytest.fixture
+def installed(host: Host) -> Host:
+    """The host with the package and without a running daemon."""
+    host.run(f"if [ -e /usr/bin/dsdbd ]; then service dsdb stop; else {INSTALL}; fi")
+    return host
 
 
-@whole_program
-def test_commands_ignore_the_environment(installed_package: InstalledPackage, tmp_path: Path) -> None:
-    (tmp_path / "dsdbd").mkdir()
-    (tmp_path / "dsdbd" / "__init__.py").write_text("raise SystemExit('the wrong program ran')")
-    result = subprocess.run(
-        [PROGRAMS[0], "version"],
-        capture_output=True,
-        text=True,
-        cwd=tmp_path,
-        env={"PYTHONPATH": str(tmp_path), "PATH": "/usr/bin", "HOME": str(tmp_path)},
-        timeout=60,
+def test_installing_starts_and_enables_nothing(host: Host) -> None:
+    output = host.run(f"dpkg --purge dsdb; {INSTALL}")
+    assert "DSDB is installed and not started. Start it: service dsdb start" in output
+    assert host.run(DAEMONS) == ""
+    assert host.attempt("service dsdb status").status == 3
+    assert host.run("find /etc/rc?.d /etc/systemd/system -name '*dsdb*'") == ""
+    assert host.run("getent passwd dsdb").endswith("nologin\n")
+    assert host.run("id -gn dsdb") == "dsdb\n"
+    modes = {
+        "/var/lib/dsdb": "750 dsdb:dsdb",
+        "/var/log/dsdb": "750 dsdb:dsdb",
+        "/var/log/dsdb/dsdb.log": "640 dsdb:dsdb",
+        "/etc/dsdb/dsdb.conf": "640 root:dsdb",
+        "/etc/default/dsdb": "640 root:dsdb",
+    }
+    assert host.run(f"stat -c '%a %U:%G' {' '.join(modes)}").splitlines() == list(modes.values())
+    assert host.run("readlink /var/log/dsdb/dsdbd.log") == "dsdb.log\n"
+    assert host.run("cat /etc/dsdb/dsdb.conf") == (REPOSITORY / "etc" / "dsdb.conf.example").read_text()
+
+
+def test_commands_ignore_the_environment(installed: Host) -> None:
+    printed = installed.run(
+        "mkdir -p /tmp/wrong/dsdbd; cd /tmp/wrong; echo 'raise SystemExit(9)' >dsdbd/__init__.py\n"
+        "PYTHONPATH=/tmp/wrong HOME=/tmp/wrong dsdbd version"
     )
-    assert result.returncode == 0, result.stderr
-    assert result.stdout.startswith("DSDB v")
-    assert installed_package.service("version").stdout == result.stdout
+    assert printed.startswith("DSDB v")
+    assert installed.run("service dsdb version") == printed
 
 
-@whole_program
-def test_service_from_start_to_reinstallation(installed_package: InstalledPackage) -> None:
-    service, settings = installed_package.service, Path("/etc/default/dsdb")
-    settings.write_text(SETTINGS)
-    with Path("/etc/dsdb/dsdb.conf").open("a") as configuration:
-        configuration.write("# changed by the administrator\n")
-    changed = Path("/etc/dsdb/dsdb.conf").read_text()
+def test_plain_dsdbd_is_the_service_for_root_and_a_separate_node_for_other_users(installed: Host) -> None:
+    start = "dsdbd 2>/tmp/log-$UID & until curl -sf localhost:8088/ready; do kill -0 $!; sleep 0.1; done; kill $!; wait"
+    installed.run(f"export HOME=/tmp/home; {start}; test -e ~/.dsdb/meta/node.json", user="nobody")
+    installed.run(f"{start}; test ! -e ~/.dsdb; test -e /var/lib/dsdb/meta/node.json")
+    assert installed.run("find /var/lib/dsdb ! -user dsdb") == ""
+    refused = installed.attempt("dsdbd recover", user="nobody")
+    assert (refused.status, "run the command with sudo" in refused.text) == (2, True)
 
-    service("start")
-    wait_until(lambda: answers(PING))
-    first = installed_package.pid()
-    assert daemon_pids() == [first]
-    state = Path(f"/proc/{first}/status").read_text()
-    assert re.search(rf"^Uid:\s+{pwd.getpwnam('dsdb').pw_uid}\b", state, re.MULTILINE)
-    # 65536 files, or what a container allows.
-    limits = Path(f"/proc/{first}/limits").read_text()
-    files = re.search(r"^Max open files\s+(\d+)\s+(\d+)", limits, re.MULTILINE)
-    assert files is not None
-    assert int(files[1]) == 65536 or files[1] == files[2]
-    assert service("status").returncode == 0
 
-    service("restart")
-    wait_until(lambda: answers(PING))
-    second = installed_package.pid()
-    assert daemon_pids() == [second]
-    assert second != first
-    # An SQL worker process has to find the bundled libraries.
-    assert "42" in run("dsdb", "-host", "127.0.1.1", "-execute", "sql SELECT 6 * 7").stdout
+def test_service_from_start_to_reinstallation(installed: Host) -> None:
+    host, files = installed, "cat /etc/default/dsdb /etc/dsdb/dsdb.conf"
+    host.run("echo DSDB_HTTP_BIND_ADDRESS=influx1:9088 >>/etc/default/dsdb; echo '# changed' >>/etc/dsdb/dsdb.conf")
+    changed = host.run(files)
 
-    # Installing over a running service keeps edited files, and restarts it on the new files if the policy allows.
-    with policy(101):
-        installed_package.install()
-    assert installed_package.pid() == second
-    with policy(0):
-        output = installed_package.install()
-    assert "not started" not in output
-    wait_until(lambda: answers(PING))
-    assert installed_package.pid() != second
-    assert settings.read_text() == SETTINGS
-    assert Path("/etc/dsdb/dsdb.conf").read_text() == changed
+    host.run("service dsdb start")
+    first = host.run(DAEMONS)
+    assert host.run("cat /run/dsdb/dsdb.pid") == first
+    assert host.run(f"ps -o user= -p {first}") == "dsdb\n"
+    # 65536 files, or as many as a container allows.
+    limit = re.search(r"^Max open files\s+(\d+)\s+(\d+)", host.run(f"cat /proc/{int(first)}/limits"), re.MULTILINE)
+    assert limit is not None
+    assert int(limit[1]) == 65536 or limit[1] == limit[2]
+    host.run("service dsdb status", user="nobody")
 
-    service("stop")
-    assert daemon_pids() == []
-    assert not answers(PING)
-    assert service("status", check=False).returncode == 3
+    host.run("service dsdb restart")
+    second = host.run(DAEMONS)
+    assert second not in ("", first)
+    # An SQL worker finds the bundled libraries, and a user who cannot read the configuration finds the node.
+    host.wait_for("curl -sf influx1:9088/ready")
+    assert "42" in host.run("dsdb -execute 'sql SELECT 6 * 7'", user="nobody")
+
+    # Installing over a running service keeps edited files, and restarts the service if the policy allows it.
+    host.run(f"printf '#!/bin/sh\\nexit 101\\n' >/usr/sbin/policy-rc.d; chmod 755 /usr/sbin/policy-rc.d; {INSTALL}")
+    assert host.run(DAEMONS) == second
+    assert "not started" not in host.run(f"rm /usr/sbin/policy-rc.d; {INSTALL}")
+    assert host.run(DAEMONS) not in ("", second)
+    assert host.run(files) == changed
+
+    host.run("service dsdb stop")
+    assert host.run(DAEMONS) == ""
+    assert host.attempt("service dsdb status").status == 3
     # Installing over a stopped service starts nothing.
-    installed_package.install()
-    assert daemon_pids() == []
+    host.run(INSTALL)
+    assert host.run(DAEMONS) == ""
 
-    service("start")
-    assert len(daemon_pids()) == 1
-    run("dpkg", "--remove", "dsdb")
-    assert daemon_pids() == []
-    assert not any(path.exists() for path in PROGRAMS)
-    assert not Path("/usr/lib/dsdb").exists()
-    assert Path("/etc/dsdb/dsdb.conf").read_text() == changed
-    kept = Path("/var/lib/dsdb/kept")
-    kept.write_text("")
-    assert Path("/var/log/dsdb/dsdb.log").exists()
+    host.run("service dsdb start; dpkg --remove dsdb")
+    assert host.run(DAEMONS) == ""
+    assert not any(host.path(str(path)).exists() for path in (*PROGRAMS, "/usr/lib/dsdb"))
+    assert host.run(files) == changed
+    host.run("test -e /var/lib/dsdb/meta/node.json; test -e /var/log/dsdb/dsdb.log")
 
-    run("dpkg", "--purge", "dsdb")
+    host.run("dpkg --purge dsdb")
     for path in ("/etc/dsdb", "/etc/default/dsdb", "/etc/init.d/dsdb", "/var/lib/dsdb", "/var/log/dsdb", "/run/dsdb"):
-        assert not Path(path).exists(), path
+        assert not host.path(path).exists(), path

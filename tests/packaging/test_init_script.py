@@ -20,7 +20,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.packaging.machine import REPOSITORY, wait_until
+from tests.live.daemons import wait_until
+
+REPOSITORY = Path(__file__).resolve().parents[2]
 
 SCRIPT = REPOSITORY / "packaging" / "init.d" / "dsdb"
 
@@ -154,7 +156,7 @@ def test_reload_signals_the_running_daemon(node: Node) -> None:
     first = node.pid
     assert node("reload").returncode == 0
     report = node.pid_file.with_suffix(".json")
-    wait_until(lambda: report.read_text().endswith('"reloaded": true}'))
+    wait_until(lambda: report.read_text().endswith('"reloaded": true}'), "the daemon has reloaded")
     assert node.pid == first
     assert node("status").returncode == 0
 
@@ -221,7 +223,7 @@ def test_status_is_dead_after_a_kill_and_start_recovers(node: Node) -> None:
     node("start")
     killed = node.pid
     os.kill(killed, signal.SIGKILL)
-    wait_until(lambda: not is_alive(killed))
+    wait_until(lambda: not is_alive(killed), "the daemon is gone")
     status = node("status")
     assert status.returncode == 1
     assert "ended abnormally" in status.stdout

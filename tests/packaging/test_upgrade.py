@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import shutil
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-from tests.packaging.overlay import Overlay, overlay
+from tests.packaging.hosts import Host
 
-INSTALL = "dpkg --force-depends --install /srv/dsdb.deb"
+INSTALL = "dpkg --force-depends --install dist/dsdb_*.deb"
 RESTART = "try-restart dsdb.service"
 WITH_DAEMON = """\
 setpriv --reuid=dsdb --regid=dsdb --clear-groups dsdbd -config /etc/dsdb/dsdb.conf >/run/dsdbd.log 2>&1 &
@@ -23,39 +20,47 @@ done >/dev/null
 """
 """Start of a script during which a daemon runs."""
 
-pytestmark = [
-    pytest.mark.root,
-    pytest.mark.skipif(os.getuid() != 0, reason="needs root for an overlay"),
-    pytest.mark.skipif(
-        not all(map(shutil.which, ("unshare", "nsenter", "systemctl", "deb-systemd-invoke"))),
-        reason="needs util-linux, systemd and init-system-helpers",
-    ),
-]
+# Enabling and disabling services is real; other commands are only recorded, because no systemd runs here.
+SYSTEMCTL = """\
+#!/bin/sh
+echo "$*" >>/run/told
+case " $* " in *able\\ * | *enabled\\ * | *preset\\ *) exec /usr/bin/systemctl --root=/ "$@" ;; esac
+"""
+
+pytestmark = pytest.mark.skipif(
+    not all(map(shutil.which, ("systemctl", "deb-systemd-invoke"))), reason="needs systemd and init-system-helpers"
+)
 
 
 @pytest.fixture(scope="module")
-def machine(built_deb: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Overlay]:
-    """A machine with the package file; shared by all tests of the module, which hardly depend on each other's state."""
-    with overlay(tmp_path_factory.mktemp("machine")) as made:
-        made.run("cat >/srv/dsdb.deb", built_deb.read_bytes())
-        yield made
+def machine(host: Host) -> Host:
+    """A host with a simulated systemd. All tests of the module share it, and hardly depend on each other's state."""
+    host.path("/usr/local/sbin/systemctl").write_text(SYSTEMCTL)
+    host.run("chmod 755 /usr/local/sbin/systemctl; mkdir -p /run/systemd/system")
+    return host
 
 
-def test_an_upgrade_restarts_once_and_never_against_the_policy(machine: Overlay) -> None:
+def service_commands(machine: Host) -> list[str]:
+    """Return the systemctl commands that started, stopped or restarted a service since the last call."""
+    lines = machine.run("cat /run/told 2>/dev/null || true; rm -f /run/told").splitlines()
+    return [line for line in lines if {"start", "stop", "restart", "try-restart"} & set(line.split())]
+
+
+def test_an_upgrade_restarts_once_and_never_against_the_policy(machine: Host) -> None:
     machine.run(INSTALL)
-    assert machine.service_commands() == []
+    assert service_commands(machine) == []
     machine.run(INSTALL)
-    assert machine.service_commands() == [RESTART]
+    assert service_commands(machine) == [RESTART]
     machine.run("printf '#!/bin/sh\\nexit 101\\n' >/usr/sbin/policy-rc.d; chmod 755 /usr/sbin/policy-rc.d")
     machine.run(INSTALL)
-    assert machine.service_commands() == []
+    assert service_commands(machine) == []
     machine.run("rm /usr/sbin/policy-rc.d; echo typo >>/etc/dsdb/dsdb.conf")
     assert "nothing is restarted, because of the configuration" in machine.run(INSTALL)
-    assert machine.service_commands() == []
+    assert service_commands(machine) == []
     machine.run("sed -i '$d' /etc/dsdb/dsdb.conf")
 
 
-def test_only_a_purge_disables_the_service_at_boot(machine: Overlay) -> None:
+def test_only_a_purge_disables_the_service_at_boot(machine: Host) -> None:
     is_enabled = "systemctl is-enabled dsdb.service || true"
     machine.run(INSTALL)
     assert "disabled" in machine.run(is_enabled)
@@ -68,20 +73,32 @@ def test_only_a_purge_disables_the_service_at_boot(machine: Overlay) -> None:
     assert "disabled" in machine.run(is_enabled)
 
 
-def test_an_existing_configuration_stays_without_a_question(machine: Overlay) -> None:
+def test_an_existing_configuration_stays_without_a_question(machine: Host) -> None:
     machine.run("mkdir -p /etc/dsdb; echo '# mine' >/etc/dsdb/dsdb.conf")
     machine.run(f"{INSTALL} </dev/null")
     assert machine.run("cat /etc/dsdb/dsdb.conf") == "# mine\n"
 
 
-def test_installation_succeeds_while_a_linked_disk_is_unmounted(machine: Overlay) -> None:
+def test_an_upgrade_hides_the_configuration_unless_that_locks_the_service_out(machine: Host) -> None:
+    files = "/etc/dsdb/dsdb.conf /etc/default/dsdb"
+    as_released, modes = f"chown root:root {files}; chmod 0644 {files}", f"stat -c '%a %G' {files}"
+    configure = "/var/lib/dpkg/info/dsdb.postinst configure 0.1.0"
+    machine.run(f"[ -e /usr/bin/dsdbd ] || {INSTALL}; {as_released}; {configure}")
+    assert machine.run(modes) == "640 dsdb\n" * 2
+    drop_in = "/etc/systemd/system/dsdb.service.d"
+    machine.run(f"{as_released}; mkdir {drop_in}; printf '[Service]\\nGroup=backup\\n' >{drop_in}/override.conf")
+    assert "Every user can read /etc/dsdb/dsdb.conf" in machine.run(f"{configure}; rm -r {drop_in}")
+    assert machine.run(modes) == "644 root\n" * 2
+
+
+def test_installation_succeeds_while_a_linked_disk_is_unmounted(machine: Host) -> None:
     machine.run("rm -rf /var/lib/dsdb; ln -s /srv/not-mounted /var/lib/dsdb")
     machine.run(INSTALL)
     assert machine.run("readlink /var/lib/dsdb") == "/srv/not-mounted\n"
 
 
-def test_a_new_installation_answers_its_own_machine_until_an_address_says_otherwise(machine: Overlay) -> None:
-    machine.run("dpkg --purge dsdb; rm -rf /var/lib/dsdb; echo 192.0.2.1 influx1 >>/etc/hosts")
+def test_a_new_installation_answers_its_own_machine_until_an_address_says_otherwise(machine: Host) -> None:
+    machine.run("dpkg --purge dsdb; rm -rf /var/lib/dsdb")
     machine.run(INSTALL)
     query = "curl -so /dev/null -w '%{http_code} ' --data-urlencode 'q=SHOW DATABASES' http://HOST/query || true\n"
     here, outside, alias, admin = (

@@ -129,7 +129,7 @@ def is_accepted(situation: Situation, number: int, accepted: frozenset[int]) -> 
 def problem(paths: Mapping[Kind, str], situation: Situation, mark: Mark | None, number: int, uuid: str) -> str:
     """What is wrong with directories that are alike, and what to do; empty where they are usable."""
     where, many = _listed(paths), len(paths) > 1
-    flag = f"start once with {FLAG}={number}"
+    flag = f"start once with {FLAG}={number} (with the package, in DSDB_OPTS in /etc/default/dsdb)"
     match situation:
         case Situation.EMPTY:
             disk, given = ("their disks", "the disks are") if many else ("its disk", "the disk is")

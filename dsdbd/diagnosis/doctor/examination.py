@@ -23,6 +23,7 @@ from dsdbd.diagnosis.machine_config import is_of_service, machine_config
 from dsdbd.diagnosis.processes import account_of, listening_sockets, node_process, visible_processes
 from dsdbd.errors import ConfigError, SecretError, StartError
 from dsdbd.meta.identity import load_identity
+from dsdbd.system.config_discovery import ACCOUNT
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -31,7 +32,6 @@ if TYPE_CHECKING:
     from dsdbd.diagnosis.flags import DoctorOptions
     from dsdbd.diagnosis.processes import Account, ListeningSocket, Process
 
-_PACKAGED_ACCOUNT = "dsdb"
 _NEEDED = "no mistakes"
 _TIMEOUT_S = 3.0
 
@@ -137,7 +137,7 @@ def _account(config: Config, node: Process | None, sockets: Iterable[ListeningSo
             return account_of(one.uid)
     if is_of_service(config):
         with contextlib.suppress(KeyError):
-            return account_of(pwd.getpwnam(_PACKAGED_ACCOUNT).pw_uid)
+            return account_of(pwd.getpwnam(ACCOUNT).pw_uid)
     return account_of(os.geteuid())
 
 

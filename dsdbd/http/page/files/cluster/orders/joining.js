@@ -28,7 +28,7 @@ export function joining({status}) {
         snippet(["install -d -m 0750 -o dsdb -g dsdb /var/lib/dsdb/meta",
           `scp ${host}:/var/lib/dsdb/meta/cluster.secret /var/lib/dsdb/meta/`,
           "chown dsdb:dsdb /var/lib/dsdb/meta/cluster.secret && chmod 0600 /var/lib/dsdb/meta/cluster.secret",
-          `echo 'INFLUXD_OPTS="-join ${join}"' >> /etc/default/dsdb`,
+          `echo 'DSDB_OPTS="-join ${join}"' >> /etc/default/dsdb`,
           "service dsdb start"].join("\n"), "commands that start the new node")),
       h("li", {}, "It appears above, and new shards use it from then on. To give it its share of the present ones, "
         + "choose “Give a node its share” in the orders.")),
