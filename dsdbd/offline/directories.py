@@ -131,7 +131,7 @@ def _reject_if_in_use(data: Path, mark: Mark | None) -> None:
     meta = data.parent / "meta"
     if is_locked(data) or (data.name == "data" and _is_metadata_of(meta, mark) and _is_metadata_locked(meta)):
         raise ShellError(
-            f"{data} is in use by a running daemon; nothing was imported. Stop the daemon (sudo systemctl stop dsdb) "
+            f"{data} is in use by a running daemon; nothing was imported. Stop the daemon (sudo service dsdb stop) "
             "and run the command again, or copy the points of the running cluster with dsdb backup and dsdb restore"
         )
 
