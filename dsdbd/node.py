@@ -56,6 +56,7 @@ from dsdbd.replication.handoff.service import HintedHandoff
 from dsdbd.replication.repair.service import AntiEntropy
 from dsdbd.replication.repair.tombstone_grace import TombstoneGrace
 from dsdbd.replication.takeovers import PendingTakeovers
+from dsdbd.replication.transfer.older_copies import OlderCopies
 from dsdbd.replication.transfer.receiver import ShardReceiver
 from dsdbd.replication.transfer.shard_cleanup import ShardCleanup
 from dsdbd.services.auth_requirement import watch_authentication
@@ -260,10 +261,11 @@ async def _live(services: Services, network: Network, applications: Applications
             services.cluster_files.run(),
             RemovalWatch(node, services.detector, services.own_vote).run(),
             ShardCleanup(node, services.storage, services.detector).run(),
+            OlderCopies(node, services.storage, services.detector, services.transfer.wake).run(),
             *((services.repair.run(), services.transfer.run()) if node.config.data.enabled else ()),
             *(job.run() for job in leader_jobs(services)),
             Backups(node, services.detector, applications.open_for_backups).run(),
-            UnknownShards(node, services.storage, services.writer).run(),
+            UnknownShards(node, services.storage, services.writer, services.deleter).run(),
             Monitor(node, services.storage, services.figures, services.writer).run(),
             watch_authentication(node),
             use_new_formats(node),

@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
+from dsdb_cli.commands.node_losses import LOSS_COMMANDS
 from dsdb_cli.commands.node_options import NodeOptions, parse_node
 from dsdb_cli.commands.node_secret import SECRET_COMMANDS
 from dsdb_cli.errors import BadAnswer, ConnectionFailed, RequestRefused, ShellError
@@ -29,6 +30,8 @@ Usage of dsdb node:
   dsdb node resume <id>             end the pause before its time
   dsdb node invite                  print the command that starts a new machine as a node, once, within an hour
   dsdb node renew-secret            give all nodes a new cluster secret, while they serve
+  dsdb node acknowledge-loss <id>   clear a node's warning about lost points
+  dsdb node set-aside <id>          move a node's shards that the recovered metadata does not know to .set-aside
 
 Flags, before the numbers or after:
   -dry-run                          only say what would move, and about how long that takes
@@ -79,6 +82,10 @@ def run_node(words: Sequence[str], environ: Mapping[str, str]) -> int:
             return SECRET_COMMANDS[options.command](
                 lambda path: _require_document(client, *client.post_document(path, {}, TIMEOUT_S))
             )
+        if options.command in LOSS_COMMANDS:
+            posted = client.post_document(f"/cluster/{options.command}", {"node": options.node}, TIMEOUT_S)
+            print(LOSS_COMMANDS[options.command](options.node, shown_document(_require_document(client, *posted))))
+            return 0
         return PlacementChange(client, options, _progress_printer()).run()
     finally:
         client.close()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from dsdb_cli.commands.node_losses import LOSS_COMMANDS
 from dsdb_cli.errors import UsageError
 from dsdb_cli.flags import Kind, Parsed, Value, parse_flags
 from dsdb_cli.server.options import SERVER_FLAGS, ServerOptions, server_options, text_or_json
@@ -22,6 +23,8 @@ NODE_COMMANDS = {
     "resume": 1,
     "invite": 0,
     "renew-secret": 0,
+    "acknowledge-loss": 1,
+    "set-aside": 1,
 }
 """Number of node ids that each command of `dsdb node` takes."""
 _ID_COUNTS = ("no numbers of nodes", "the number of one node", "two numbers of nodes, the old one and the new one")
@@ -64,6 +67,8 @@ def parse_node(words: Sequence[str], environ: Mapping[str, str]) -> NodeOptions:
         raise UsageError(f"dsdb node {command} takes {_ID_COUNTS[NODE_COMMANDS[command]]}, not {len(numbers)}")
     if "for" in values and command != "pause":
         raise UsageError(f"-for belongs to dsdb node pause, not to {command}")
+    if "dry-run" in values and command in LOSS_COMMANDS:
+        raise UsageError(f"dsdb node {command} does not support -dry-run")
     output_format = text_or_json(parsed, "node")
     node, to = (*numbers, 0, 0)[:2]
     return NodeOptions(

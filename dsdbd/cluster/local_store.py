@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from dsdbd.cluster.disks.losses import Losses
 from dsdbd.cluster.health import FAIL, NOTICE, WARN, Check
 from dsdbd.errors import Unavailable
 from dsdbd.meta.refusals import shard_list
+from dsdbd.meta.state import lookups
 from dsdbd.storage.problems import Quarantined
 
 if TYPE_CHECKING:
@@ -20,8 +22,7 @@ if TYPE_CHECKING:
 class LocalStore:
     """``opened`` is the engine: None while it opens, while a disk is missing, and on a node without the data role.
 
-    ``progress``: how far opening has come. ``lost_shards``: those whose only replica was on a disk that this start was
-    told to be lost.
+    ``progress``: how far opening has come. ``losses``: the unresolved consequences of accepted disk losses.
     """
 
     def __init__(self, node: LocalNode, marks: DiskMarks) -> None:
@@ -29,7 +30,7 @@ class LocalStore:
         self._marks = marks
         self.opened: Store | None = None
         self.progress = ""
-        self.lost_shards: tuple[int, ...] = ()
+        self.losses = Losses(node.config.meta.dir)
         node.health.register(self._checks)
 
     @property
@@ -64,9 +65,7 @@ class LocalStore:
         # Directories that are alike share a sentence.
         if hints not in waiting:
             yield Check("handoff", WARN, hints)
-        if self.lost_shards:
-            shards = shard_list(self.lost_shards)
-            yield Check("lost", WARN, f"points are lost: this node had the only copy of shards {shards}")
+        yield from (Check("lost", WARN, message) for message in self._loss_warnings())
         log = [] if self.opened is None else self.opened.log_problems()
         for problem in dict.fromkeys([*marks.unwritable.values(), *log, *self._node.disks.warnings()]):
             yield Check("disk", WARN, problem)
@@ -74,3 +73,19 @@ class LocalStore:
             # Repair reports quarantined files, because it knows whether their rows are still missing.
             if problem not in log and not isinstance(problem, Quarantined):
                 yield Check("storage", WARN, problem)
+
+    def _loss_warnings(self) -> Iterator[str]:
+        """Yield a message for each unacknowledged loss; a shard that was dropped or has expired no longer counts."""
+        losses = self.losses
+        clear = f"clear this warning with: dsdb node acknowledge-loss {self._node.data_id}"
+        live = lookups.all_shards(self._node.metadata.state) if losses.incomplete else ()
+        if shards := sorted(place.shard.id for place in live if place.shard.id in losses.incomplete):
+            yield (
+                f"points are lost: this node had the only copy of shards {shard_list(shards)}. Restore a backup if you "
+                f"have one, then {clear}"
+            )
+        for directory in losses.set_aside:
+            yield (
+                "shards that the metadata does not know were set aside, and their points are not served. Load them "
+                f"with 'sudo dsdb import {directory}', then {clear}"
+            )

@@ -14,6 +14,7 @@ from dsdbd.http.api.cluster_admin import ClusterAdmin
 from dsdbd.http.api.debug import DebugPages
 from dsdbd.http.api.health_pages import HealthPages
 from dsdbd.http.api.influxql.handler import QueryHandler
+from dsdbd.http.api.loss_admin import LossAdmin
 from dsdbd.http.api.prometheus.remote_read import RemoteReadHandler
 from dsdbd.http.api.prometheus.remote_write import RemoteWriteHandler
 from dsdbd.http.api.sql.handler import SqlHandler
@@ -76,6 +77,7 @@ class Applications:
         self._page = PageFiles()
         self._health = HealthPages(services, self.auth)
         self._cluster_admin = ClusterAdmin(services, self.auth)
+        self._loss_admin = LossAdmin(services.node, self.auth)
         self._backup = BackupRoutes(services, self.auth)
         self._debug = DebugPages(services, self.auth, self._stats)
 
@@ -148,7 +150,7 @@ class Applications:
             checks = self._health.balancer_checks()
             paths = dict.fromkeys(route.path for route in routes)
             routes += [web.options(path, _options(checks.get(path))) for path in paths]
-            routes += [*self._cluster_admin.routes(), *self._backup.routes()]
+            routes += [*self._cluster_admin.routes(), *self._loss_admin.routes(), *self._backup.routes()]
         node_api = self._node_api
         if Service.META in services:
             routes += [*node_api.meta_routes(), web.get("/ping", node_api.leader_page)]

@@ -31,6 +31,10 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 _SKIPPED_SHARDS = 1_000_000
+_SHARD_ID_EPOCH_NS = 1_767_225_600 * 10**9
+_NS_PER_SHARD_ID = 10**7
+"""Shard IDs continue at least at the number of these intervals since the epoch, 2026-01-01. A recovery therefore also
+skips the IDs that were assigned after an earlier recovery which the surviving node never heard of."""
 _SKIPPED_NODES = 16
 """Few, because the lowest ten bits of a node's number are in the versions of its writes."""
 
@@ -109,10 +113,12 @@ def consequences(survey: Survey, written_ns: int) -> str:
 voters now:     {", ".join(sorted(survey.voters))}
 given up:       {lost}, which do not answer
 metadata here:  index {max(survey.last_index, state.index)}, written {utc(written_ns)}
-may be missing: what only the others had, such as databases, users and shards made just before they were lost
+may be missing: databases, retention policies, users and shards that were created after that time
+may reappear:   users and databases that were dropped after that time, revoked privileges, and old passwords
 shards:         {len(orphans)} of {len(shards)} have no owner that answers{which}
-Should {lost} still run somewhere, cut off from here: what they change from now on does not count. As soon as they reach
-this node they lay their log aside and follow it. Their points stay.
+After the recovery, check SHOW USERS, SHOW GRANTS and SHOW DATABASES, and repeat the changes that are missing.
+If {lost} are only cut off and still run, their metadata changes are discarded when they reach this node again.
+Their points are kept: "dsdb status" lists the shards that this node does not know, and the command that restores them.
 """
 
 
@@ -121,11 +127,12 @@ def recovered(survey: Survey, now_ns: int) -> MetaState:
     state = survey.state
     now_ns = max(now_ns, state.recovered_ns + 1)
     first_shard = state.max_shard_id + 1
-    recovery = Recovery(now_ns, survey.tcp_addr, survey.given_up, first_shard, first_shard + _SKIPPED_SHARDS)
+    end_shard = max(first_shard + _SKIPPED_SHARDS, (now_ns - _SHARD_ID_EPOCH_NS) // _NS_PER_SHARD_ID)
+    recovery = Recovery(now_ns, survey.tcp_addr, survey.given_up, first_shard, end_shard)
     return msgspec.structs.replace(
         state,
         index=max(now_ns // 1000, survey.last_index + 2, state.index + 2),
-        max_shard_id=state.max_shard_id + _SKIPPED_SHARDS,
+        max_shard_id=end_shard - 1,
         max_shard_group_id=state.max_shard_group_id + _SKIPPED_SHARDS,
         max_node_id=state.max_node_id + _SKIPPED_NODES,
         recoveries=(*state.recoveries, recovery),
@@ -141,7 +148,8 @@ def notices(state: MetaState, now_ns: int) -> list[str]:
     """Sentences about recoveries of the last days, for administrators: what is missing is theirs to find."""
     return [
         f"a lost majority was ended at {one.tcp_addr} on {utc(one.at_ns)}: the votes of {', '.join(one.given_up)} were "
-        "given up, and metadata that only these nodes had may be missing"
+        "given up. Metadata changes that only these nodes had are missing, so dropped users and databases, revoked "
+        "privileges and old passwords may have reappeared"
         for one in state.recoveries
         if now_ns - one.at_ns < _TOLD_NS
     ]

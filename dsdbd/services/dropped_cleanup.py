@@ -9,7 +9,7 @@ import structlog
 
 from dsdbd.errors import DSDBError
 from dsdbd.meta.commands import FreeDropped
-from dsdbd.meta.state import lookups
+from dsdbd.meta.state import DroppedKind, lookups
 from dsdbd.services.leader_job import LeaderJob
 from dsdbd.system.clock import until_beat_s
 
@@ -31,6 +31,25 @@ _LONG_OVER_S = 24 * 3600.0
 """An entry that expired longer ago was not deleted in time: the cluster was off, or one of the clocks is or was wrong.
 """
 _LOOK_S = 1.0
+_MAX_EXPIRED_DISK_SHARE = 0.1
+"""The share of a disk above which shard groups that ``is_short_lived`` accepts are not kept."""
+
+
+def is_short_lived(entry: DroppedObject) -> bool:
+    """Return True for shard groups that expired during a short outage, under a short retention policy. Pure.
+
+    "Short" means shorter than the time for which the entry is kept. A disk that is sized for such a retention policy
+    has no room for them. If a wrong clock expired them, they would have expired soon by the correct time. Groups that
+    expired because the duration was shortened do not qualify.
+    """
+    keep_ns = entry.until_ns - entry.dropped_ns
+    return entry.kind is DroppedKind.GROUPS and all(
+        policy.duration_ns < keep_ns
+        and entry.dropped_ns - (expiry_ns := group.end_ns + policy.duration_ns) < keep_ns
+        and (policy.shortened is None or policy.shortened.at_ns < expiry_ns)
+        for policy in entry.content.policies.values()
+        for group in policy.shard_groups
+    )
 
 
 class DroppedAges:
@@ -88,20 +107,33 @@ class DroppedCleanup(LeaderJob):
             log.info("dropped data expired and deleted", ids=due)
 
     async def _free_disk_space(self) -> None:
-        """While the disk of this node is nearly full, delete the oldest dropped object on it.
-
-        On every data node, not just the leader.
-        """
+        """Delete dropped objects early, one at a time, while this node needs their space; runs on every data node."""
         node = self._node
         freed: DroppedObject | None = None
         while True:
             await asyncio.sleep(until_beat_s(_LOOK_S))
-            if not node.disks.is_short("data") or (freed is not None and self._holds(freed)):
+            if not node.metadata.state.dropped or (freed is not None and self._holds(freed)):
                 continue
-            # Measure again, now that the files of the previous object are gone.
-            await asyncio.to_thread(node.disks.refresh)
-            oldest = self._oldest_here() if node.disks.is_short("data") else None
-            freed = oldest if oldest is not None and await self._free_for_space(oldest) else None
+            if node.disks.is_short("data"):
+                # Measure again, now that the files of the previous object are gone.
+                await asyncio.to_thread(node.disks.refresh)
+            entry = self._oldest_here() if node.disks.is_short("data") else await self._oversized()
+            freed = entry if entry is not None and await self._free_for_space(entry) else None
+
+    async def _oversized(self) -> DroppedObject | None:
+        """Return the oldest short-lived entry if all such entries together take too much of the data disk."""
+        store, disk = self._storage.opened, self._node.disks.disks.get("data")
+        entries = [one for one in self._node.metadata.state.dropped if is_short_lived(one) and self._holds(one)]
+        if store is None or disk is None or not entries:
+            return None
+        shards = [store.shard(place.shard.id) for entry in entries for place in lookups.shards_of(entry.content)]
+        try:
+            size_bytes = await asyncio.to_thread(
+                lambda: sum(shard.sizes().file_bytes + shard.head_bytes for shard in shards if shard is not None)
+            )
+        except OSError:
+            return None
+        return entries[0] if size_bytes > _MAX_EXPIRED_DISK_SHARE * disk.space.total else None
 
     async def _free_for_space(self, entry: DroppedObject) -> bool:
         try:

@@ -61,8 +61,12 @@ class LeaderJob:
         """Run the job at every interval until cancelled."""
         pause_s = self._interval_s
         while True:
-            await asyncio.sleep(pause_s)
+            await self._pause(pause_s)
             pause_s = self._interval_s if await self._run_if_leader() else min(_RETRY_PAUSE_S, self._interval_s)
+
+    async def _pause(self, pause_s: float) -> None:
+        """Wait for the next run; a job may return earlier if its work is urgent."""
+        await asyncio.sleep(pause_s)
 
     def has_work(self) -> bool:
         """Whether to run at all; a job with a short interval answers from this node's metadata and spares a barrier."""

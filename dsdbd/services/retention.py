@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING
 
 import structlog
 
 from dsdbd.cluster.clocks.agreed_time import STANDS_S, StableClock
+from dsdbd.cluster.membership.closed_nodes import full_nodes
 from dsdbd.meta.show_tables import time_text
 from dsdbd.services import shard_groups
 from dsdbd.services.leader_job import LeaderJob
@@ -17,14 +19,15 @@ if TYPE_CHECKING:
     from dsdbd.cluster.membership.failure_detector import FailureDetector
 
 log = structlog.get_logger("retention")
+_FULL_DISK_INTERVAL_S = 5.0
 
 
 class Retention(LeaderJob):
     """``[retention]``. It changes the metadata only; each owner then removes the directories of its shards itself.
 
-    A group is deleted at most one interval after it expired by the clocks of a majority of the nodes, two where another
-    node began to lead. Until then queries return its points. A group that was deleted late can be restored for ``[data]
-    keep-dropped``.
+    A group is deleted at most one interval after it expired by the clocks of a majority of the nodes, and within
+    seconds if a disk is full. Until then queries return its points. A group that was deleted late can be restored for
+    ``[data] keep-dropped``.
     """
 
     name = "retention"
@@ -35,6 +38,19 @@ class Retention(LeaderJob):
         self._keep_ns = int(node.config.data.keep_dropped_s * 1e9)
         self._standing = StableClock()
         self._looked_s = 0.0
+
+    async def _pause(self, pause_s: float) -> None:
+        """Wait for the interval; return early if a shard group has expired while a data node's disk is full."""
+        until_s = elapsed_s() + pause_s
+        while (left_s := until_s - elapsed_s()) > 0:
+            await asyncio.sleep(min(left_s, _FULL_DISK_INTERVAL_S))
+            if (now_ns := self._detector.agreed_now_ns()) is None:
+                continue
+            # The time for which the clock has been stable counts from startup, not from the first run.
+            self._standing.look(now_ns, elapsed_s())
+            expired = shard_groups.expired_groups(self._node.metadata.state, now_ns)
+            if full_nodes(self._node, self._detector) and next(expired, None) is not None:
+                return
 
     async def run_once(self) -> None:
         """Delete expired shard groups, then forget those that were deleted long ago."""

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NoReturn
 import structlog
 
 from dsdbd.cluster.disks.identity import Kind
-from dsdbd.cluster.disks.lost import drop_replicas, set_aside
+from dsdbd.cluster.disks.lost import drop_replicas, hold_older_copy
 from dsdbd.errors import ConfigError, DSDBError, StorageFailed
 from dsdbd.meta.identity import FORMAT as IDENTITY_FORMAT
 from dsdbd.storage import Store, StoreSettings
@@ -95,6 +95,8 @@ async def open_store(services: Services) -> None:
         storage.progress = sentence
 
     await asyncio.to_thread(store.open, tell)
+    if services.marks.refill:
+        await _finish_accepting_loss(services, store)
     storage.opened = store
 
 
@@ -113,7 +115,7 @@ async def use_disks(services: Services) -> None:
                 if marks.refill:
                     await _accept_loss(services)
                 await open_store(services)
-                services.transfer.on_store_opened()
+                services.transfer.wake()
             await asyncio.sleep(until_beat_s(_LOOK_FOR_DISK_S))
             gone = await asyncio.to_thread(marks.gone)
             if gone:
@@ -128,18 +130,28 @@ async def use_disks(services: Services) -> None:
 
 
 async def _accept_loss(services: Services) -> None:
-    """Before the storage opens: drop the replicas that other nodes have too, and name the shards that are lost."""
+    """Give up the replicas that other nodes also own, and record the remaining shards as incomplete."""
+    node, storage = services.node, services.storage
+    storage.progress = "giving up the replicas that other nodes also own"
+    lost = await drop_replicas(node)
+    if lost:
+        log.warning("points are lost: this node had the only copy of these shards", shards=lost)
+        await asyncio.to_thread(storage.losses.add, incomplete=lost)
+
+
+async def _finish_accepting_loss(services: Services, store: Store) -> None:
+    """Separate the shards of an older copy before the store is used; retry while a disk is full or fails."""
     node, marks, storage = services.node, services.marks, services.storage
-    storage.progress = "the copies that other nodes have are given up first"
-    storage.lost_shards = await drop_replicas(node)
-    if storage.lost_shards:
-        log.warning("points are lost: this node had the only copy of these shards", shards=storage.lost_shards)
-    if marks.older:
-        data = node.config.data
-        place = await asyncio.to_thread(set_aside, data.dir, data.wal_dir, storage.lost_shards)
-        if place is not None:
-            log.warning("shards of an older copy set aside", directory=str(place))
-    await asyncio.to_thread(marks.refilled)
+    while True:
+        try:
+            if marks.older:
+                await asyncio.to_thread(hold_older_copy, node, store, storage.losses)
+            await asyncio.to_thread(marks.refilled)
+        except (DSDBError, OSError) as error:
+            storage.progress = f"the accepted loss cannot be completed yet: {error}"
+            await asyncio.sleep(_LOOK_FOR_DISK_S)
+        else:
+            return
 
 
 def _end_at_once(reason: str) -> NoReturn:

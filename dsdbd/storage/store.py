@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -41,6 +42,8 @@ from dsdbd.system.free_space import Disks
 from dsdbd.system.memory import return_freed_memory
 from dsdbd.system.memory_budget import MemoryBudget
 
+ASIDE_DIR = ".set-aside"
+"""The directory for shards that were set aside, next to the databases. No database has a directory of this name."""
 _MAX_PROBLEMS = 100
 """Sentences kept for problems(); the oldest are dropped, they are in the daemon's log as well."""
 _DISKS = ("data", "wal")
@@ -369,17 +372,43 @@ class Store:
         DiskFull, ShardUnavailable; the call may be repeated.
         """
         dropped = [shard for shard in self.shards() if not is_live(shard.key)]
+        # All files go before the first record: on a full disk, the records need the space that they free.
         for shard in dropped:
             shard.remove_files()
+        self._forget(dropped)
+        return len(dropped)
+
+    def set_aside(self, shards: Sequence[Shard]) -> Path:
+        """Move shards out of the store, into a new data directory below ``ASIDE_DIR``; return that directory.
+
+        Rows that are only in the WAL are flushed first, so each shard's directory is complete: segments, tombstones,
+        and the names of its database and retention policy. After a crash, a shard may be back with the rows that the
+        WAL still holds. Raises as ``retain`` does; the call may be repeated.
+        """
+        for shard in shards:
+            self._flusher.flush(shard)
+        names = (time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(at_s)) for at_s in itertools.count(int(time.time())))
+        # One level deeper than ``find_shards`` looks.
+        place = next(path for name in names if not (path := self._data_dir / ASIDE_DIR / name / "data").exists())
+        for shard in shards:
+            shard.remove_files(place / shard.directory.relative_to(self._data_dir))
+        self._forget(shards)
+        return place
+
+    def _forget(self, shards: Sequence[Shard]) -> None:
+        """Void the WAL records of shards whose directories are gone, and free their memory and WAL files."""
+        for shard in shards:
             remove_empty_parents(shard.directory, self._data_dir)
             pending = PendingRecord(Record(RecordKind.DROP, shard.key, b""))
             self._commits.submit(pending)
             pending.done.result()
-        if dropped:
+        if shards:
             self.index.prune_caches(after_drop=True)
             self._flusher.measure()
             self._trim_log()
-        return len(dropped)
+            # The newest WAL file may hold most of their rows; the flusher replaces it.
+            self._trim_wanted = True
+            self._flusher.wake()
 
     # --- the series index
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from dsdbd.meta.raft.log.offline import keep_aside, read_stored, vote_alone
-from dsdbd.meta.recovery import Survey, Witness, consequences, notices, recovered, refusal
+from dsdbd.meta.recovery import Survey, Witness, consequences, is_given_up, notices, recovered, refusal
 from dsdbd.meta.state import Database, DataNode, MetaNode, MetaState, RetentionPolicy, Shard, ShardGroup, encode_state
 
 if TYPE_CHECKING:
@@ -89,3 +89,10 @@ def test_the_log_has_one_voter_and_the_old_one_is_kept(tmp_path: Path) -> None:
     stored = read_stored(tmp_path / "raft")
     assert stored is not None
     assert (stored.voters, stored.last_index, stored.commands) == ({"a:1"}, 60, ())
+
+
+def test_later_recovery_skips_the_shard_ids_of_an_unknown_earlier_one() -> None:
+    now_ns = 1_800_000_000 * 10**9
+    earlier = recovered(survey(), now_ns)
+    later = recovered(survey(), now_ns + 60 * 10**9)
+    assert all(is_given_up(later, earlier.max_shard_id + created) for created in (1, 1000))

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dsdbd.meta.state import Database, DroppedKind, DroppedObject
-from dsdbd.services.dropped_cleanup import DroppedAges
+from dsdbd.meta.state import Database, DroppedKind, DroppedObject, RetentionPolicy, ShardGroup
+from dsdbd.meta.state.meta_state import ShortenedDuration
+from dsdbd.services.dropped_cleanup import DroppedAges, is_short_lived
 
 DAY_S = 24 * 3600.0
 YEAR_S = 365 * DAY_S
@@ -41,3 +42,19 @@ def test_the_stamp_of_a_wrong_clock_neither_frees_at_once_nor_keeps_for_years() 
     assert due(ages, 10, behind, ahead) == []
     assert due(ages, DAY_S, behind, ahead) == []
     assert due(ages, DAY_S + 11, behind, ahead) == [1, 2]
+
+
+def test_only_recently_expired_groups_of_a_short_retention_policy_are_short_lived() -> None:
+    hour_ns, now_ns = 3600 * 10**9, int(NOW_S * 1e9)
+
+    def expired(duration_h: int, overdue_h: int, shortened: ShortenedDuration | None = None) -> DroppedObject:
+        end_ns = now_ns - (duration_h + overdue_h) * hour_ns
+        groups = (ShardGroup(1, end_ns - hour_ns, end_ns, ()),)
+        policy = RetentionPolicy("p", duration_h * hour_ns, hour_ns, 1, groups, shortened=shortened)
+        return DroppedObject(1, DroppedKind.GROUPS, Database("d", "p", {"p": policy}), now_ns, now_ns + 24 * hour_ns)
+
+    assert is_short_lived(expired(1, 3))
+    assert not is_short_lived(expired(30 * 24, 3))
+    assert not is_short_lived(expired(1, 400 * 24)), "the clock may be wrong"
+    assert not is_short_lived(expired(1, 3, ShortenedDuration(now_ns, 0)))
+    assert not is_short_lived(entry(1, NOW_S))

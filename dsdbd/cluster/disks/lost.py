@@ -1,43 +1,38 @@
-"""Replaces the replicas of a lost disk: this node drops its ownership of shards that other nodes own, too.
+"""Accepts the loss of a disk: this node gives up its ownership of every shard that has another owner.
 
-The cluster then assigns new replicas, which are complete before anybody reads them. Shards that only this node had are
-reported. Nothing is deleted: shards of an older copy that do not count are set aside. Every step may be repeated after
-a crash.
+The cluster then assigns new replicas, which are complete before they are read. Nothing is deleted here. The files that
+are left stay on the disk until an owner has pulled their rows (``replication.transfer``). Every step may be repeated
+after a crash.
 """
 
 from __future__ import annotations
 
 import asyncio
-import time
 from typing import TYPE_CHECKING
 
 import structlog
 
 from dsdbd.cluster.load.batched import in_groups
+from dsdbd.cluster.shard_map import key_of
 from dsdbd.errors import DSDBError, MetaRefused
 from dsdbd.meta.commands import RemoveShardOwner
+from dsdbd.meta.recovery import is_given_up
 from dsdbd.meta.state import lookups
-from dsdbd.storage import Store
-from dsdbd.storage.segment.format import FIRST_FORMAT
-from dsdbd.system import durable_files
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
-    from pathlib import Path
-
+    from dsdbd.cluster.disks.losses import Losses
     from dsdbd.cluster.local_node import LocalNode
+    from dsdbd.meta.state.lookups import ShardPlace
+    from dsdbd.storage import Shard, Store
 
 log = structlog.get_logger("disks")
-ASIDE_DIR = ".set-aside"
-"""Beside the databases; no database has a directory of this name."""
 _AT_ONCE = 64
 _BARRIER_TIMEOUT_S = 5.0
 _AGAIN_S = 1.0
-_WRITE_OUT_S = 3600.0
 
 
 async def drop_replicas(node: LocalNode) -> tuple[int, ...]:
-    """Drop ownership of every shard that has another owner; returns the shards that have none."""
+    """Give up the ownership of every shard that has another owner; return the IDs of the shards that have none."""
     while True:
         try:
             await node.metadata.barrier(_BARRIER_TIMEOUT_S)
@@ -69,22 +64,49 @@ async def _drop(node: LocalNode, shard_id: int) -> None:
         log.info("replica not dropped", shard=shard_id, reason=error.message)
 
 
-def set_aside(data_dir: Path, wal_dir: Path, keep: Collection[int]) -> Path | None:
-    """Move all shards but those to ``keep`` out of the data directory; returns their new place, None for none.
+def hold_older_copy(node: LocalNode, store: Store, losses: Losses) -> None:
+    """Keep the shards of an older copy apart from the cluster's replicas; call it before the store is in use.
 
-    The log is written out first: what it holds belongs to the same shards. Blocks; raises OSError and what opening a
-    store raises.
+    Shards that other nodes own wait for one of them (``replication.transfer.older_copies``). Shards that the metadata
+    does not list are set aside, except those that a metadata recovery lost: their points are written again. Blocks;
+    raises OSError and DSDBError.
     """
-    store = Store(data_dir=data_dir, wal_dir=wal_dir, file_format=lambda: FIRST_FORMAT)
-    store.open(lambda _: None)
-    store.close(_WRITE_OUT_S)
-    # One level deeper than shards are looked for.
-    place = data_dir / ASIDE_DIR / time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()) / "data"
-    found = [path for path in data_dir.glob("*/*/*") if path.name.isdecimal() and int(path.name) not in keep]
-    for shard in found:
-        target = place / shard.relative_to(data_dir)
-        durable_files.make_dirs(target.parent)
-        shard.rename(target)
-        durable_files.fsync_dir(target.parent)
-        durable_files.fsync_dir(shard.parent)
-    return place if found else None
+    state = node.metadata.state
+    waiting: dict[int, tuple[int, ...]] = {}
+    dropped: list[Shard] = []
+    unknown: list[Shard] = []
+    for shard in store.shards():
+        place = node.shards.get(shard.shard_id)
+        if place is None:
+            if not is_given_up(state, shard.shard_id):
+                (unknown if shard.shard_id > state.max_shard_id else dropped).append(shard)
+        elif not _belongs_to(store, shard, place):
+            unknown.append(shard)
+        elif node.data_id not in place.shard.owners:
+            waiting[shard.shard_id] = place.shard.owners
+    losses.add(older=waiting)
+    if dropped:
+        log.warning("shards of an older copy set aside", directory=str(store.set_aside(dropped)))
+    if unknown:
+        set_aside_unknown(store, unknown, losses)
+
+
+def set_aside_unknown(store: Store, shards: list[Shard], losses: Losses) -> None:
+    """Set aside shards that the metadata never knew, and report them. Blocks; raises OSError and DSDBError."""
+    directory = str(store.set_aside(shards))
+    log.warning("unknown shards set aside", shards=[shard.shard_id for shard in shards], directory=directory)
+    losses.add(set_aside=[directory])
+
+
+def shards_lost_in_recovery(node: LocalNode, store: Store) -> list[Shard]:
+    """Return the shards on this node that only the voters that ``dsdbd recover`` gave up had in their metadata."""
+    state = node.metadata.state
+    return [shard for shard in store.shards() if is_given_up(state, shard.shard_id)] if state.recoveries else []
+
+
+def _belongs_to(store: Store, shard: Shard, place: ShardPlace) -> bool:
+    """Return False if older metadata has assigned the shard's ID again, to another retention policy or time range."""
+    if shard.key != key_of(place):
+        return False
+    replica = store.make_replica(shard.key, place.group.start_ns, place.group.end_ns)
+    return not replica.has_rows_outside()

@@ -61,12 +61,17 @@ def _is_of_the_daemon(found: type[DSDBError]) -> bool:
     return found.__module__.startswith("dsdbd.") and not found.__module__.startswith("dsdbd.backup.")
 
 
+class UnknownRoute(Unavailable):
+    """The peer does not have the requested route, for example because it runs an earlier release."""
+
+
 def error_from_body(status: int, body: bytes, peer: str) -> DSDBError:
     """The error a peer answered with, as the class of its code; Unavailable for a body that is no error of DSDB."""
     try:
         decoded = decode_json(body, ErrorBody)
     except msgspec.MsgspecError:
-        return Unavailable(f"{peer} answered status {status} without a reason; is it a DSDB node?")
+        kind = UnknownRoute if status == 404 else Unavailable
+        return kind(f"{peer} answered status {status} without a reason; is it a DSDB node?")
     found = _by_code().get(decoded.code, Unavailable)
     if issubclass(found, errors.VersionBehind):
         return found(decoded.error, decoded.seen)

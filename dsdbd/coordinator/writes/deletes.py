@@ -137,6 +137,18 @@ class Deleter:
         add_tombstones(work, policy, [query.Deletion(name, None, query.MIN_NS, query.MAX_NS)], version)
         await self._delete_at_owners(work, version)
 
+    async def restore(self, policy: RetentionPolicy, tombstones: Sequence[Tombstone]) -> None:
+        """Apply the tombstones of a lost shard to a retention policy, with their versions. Raises as ``delete``."""
+        work: dict[int, list[Tombstone]] = {}
+        for one in tombstones:
+            for group in lookups.groups_overlapping(policy, one.min_ns, one.max_ns):
+                for shard in group.shards:
+                    work.setdefault(shard.id, []).append(one)
+        if work:
+            version = max(one.version for one in tombstones)
+            self._clock.observe(version)
+            await self._delete_at_owners(work, version)
+
     async def drop_measurement(self, database: str, name: str) -> None:
         """Run DROP MEASUREMENT: points and field types are gone on return. Raises as ``delete``."""
         await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)

@@ -56,6 +56,7 @@ Forward = Callable[[str, str, "Sequence[Points]"], None]
 """Takes database, policy and points."""
 Stored = list[tuple[int, Future[None]]]
 """Shard ids with the futures of their batches, which are done when the points are durable and visible."""
+EXPIRED_REASON = "points beyond retention policy"
 _LATE_S = 1.0
 """Requests whose common write failed later than this are not stored one by one: their clients have waited enough."""
 _DENSE_TABLES = 16
@@ -390,7 +391,7 @@ class PointsWriter:
         if count and clock_problem(self._node, self._detector, self.clock):
             # A client drops points that are refused as too old. Stored, retention removes them if they are.
             return points, []
-        return remaining, [DroppedPoints("points beyond retention policy", count)] if count else []
+        return remaining, [DroppedPoints(EXPIRED_REASON, count)] if count else []
 
     async def _ensure_shard_groups(
         self, database: str, policy: RetentionPolicy, points: Sequence[Points]

@@ -15,6 +15,7 @@ from dsdbd.cluster.secrets import invitations, keyring
 from dsdbd.coordinator.writes import series_admission
 from dsdbd.errors import ForeignCluster, NodeRemoved
 from dsdbd.http.internal.backup import BackupHandlers
+from dsdbd.http.internal.losses import LossHandlers
 from dsdbd.http.internal.membership import MembershipHandlers
 from dsdbd.http.internal.metadata import MetadataHandlers
 from dsdbd.http.internal.node_connection import NodeConnections, NodeRoute
@@ -29,7 +30,7 @@ from dsdbd.replication.repair.messages import (
     RECENT_WRITES_PATH,
     SUMMARIES_PATH,
 )
-from dsdbd.replication.transfer.final_sync import ABSORB_PATH
+from dsdbd.replication.transfer.final_sync import ABSORB_OLDER_PATH, ABSORB_PATH
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
@@ -57,6 +58,7 @@ class NodeApi:
         self._transfer = TransferHandlers(services)
         self._repair = RepairHandlers(services)
         self._backup = BackupHandlers(services)
+        self._losses = LossHandlers(services)
 
     def node_routes(self) -> list[web.RouteDef]:
         """Routes of the node-to-node address; joining works there, too, so that either port may be named."""
@@ -87,7 +89,10 @@ class NodeApi:
             web.delete(_FILES, signed(transfer.close_files)),
             web.post("/internal/sizes", signed(transfer.sizes)),
             web.post(ABSORB_PATH, signed(transfer.absorb)),
+            web.post(ABSORB_OLDER_PATH, signed(transfer.absorb_older)),
             web.get("/internal/transfers", signed(transfer.progress)),
+            web.post("/internal/acknowledge-loss", signed(self._losses.acknowledge)),
+            web.post("/internal/set-aside", signed(self._losses.set_aside)),
             web.post(SUMMARIES_PATH, signed(repair.summaries)),
             web.post(DIGESTS_PATH, signed(repair.digests)),
             web.post(EXPORT_PATH, signed(repair.export)),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from functools import partial
 from typing import TYPE_CHECKING
 
 from aiohttp import web
@@ -16,6 +17,7 @@ from dsdbd.replication.repair.shard_sync import ShardSync
 from dsdbd.replication.transfer.file_server import FileServer
 from dsdbd.replication.transfer.final_sync import FinalSync
 from dsdbd.replication.transfer.messages import ListRequest, SizesAnswer, SizesRequest
+from dsdbd.replication.transfer.older_copies import trusted_since
 from dsdbd.storage.segment.file_digest import DIGEST_BYTES
 
 if TYPE_CHECKING:
@@ -34,7 +36,9 @@ class TransferHandlers:
         self._transfer = services.transfer
         self._files = FileServer(node, services.storage, versions)
         rate = RateLimiter(node.config.anti_entropy.max_throughput_bytes)
-        self._final_sync = FinalSync(node, ShardSync(node, versions, services.repair.puller.at_rate(rate)))
+        sync = ShardSync(node, versions, services.repair.puller.at_rate(rate))
+        self._final_sync = FinalSync(node, sync)
+        self._older_sync = FinalSync(node, sync, partial(trusted_since, node, services.storage))
 
     async def list_files(self, _: web.Request, body: bytes) -> web.StreamResponse:
         """Open a lease on the files of a shard, and list them."""
@@ -76,6 +80,10 @@ class TransferHandlers:
     async def absorb(self, _: web.Request, body: bytes) -> web.StreamResponse:
         """Store the writes that a former owner received after its files were copied."""
         return web.Response(body=await self._final_sync.receive(body))
+
+    async def absorb_older(self, _: web.Request, body: bytes) -> web.StreamResponse:
+        """Store the rows of an older copy that cannot have been deleted since."""
+        return web.Response(body=await self._older_sync.receive(body))
 
     async def progress(self, _request: web.Request, _: bytes) -> web.StreamResponse:
         """The transfers to this node."""

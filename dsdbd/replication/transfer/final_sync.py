@@ -18,6 +18,8 @@ from dsdbd.errors import DSDBError, ShardUnavailable
 from dsdbd.meta.state import lookups
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.membership.failure_detector import FailureDetector
     from dsdbd.meta.state.meta_state import DataNode
@@ -25,6 +27,8 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("transfer")
 ABSORB_PATH = "/internal/absorb"
+ABSORB_OLDER_PATH = "/internal/absorb-older"
+"""The same request for a shard of an older copy (``older_copies``). Releases before 0.3.0 do not have this route."""
 _ANSWER_S = 2.0
 """The answer comes after this at the latest, so that no request stays open; the sync goes on, and is asked for
 again."""
@@ -56,9 +60,11 @@ class FinalSyncAnswer(msgspec.Struct, frozen=True, array_like=True):
 class FinalSync:
     """Syncs the shards of one node with their former owners. Use it on the event loop."""
 
-    def __init__(self, node: LocalNode, sync: ShardSync) -> None:
+    def __init__(self, node: LocalNode, sync: ShardSync, since_version: Callable[[int], int] = lambda _: 0) -> None:
+        """``since_version`` returns, for a shard ID, the lowest version of the rows to pull; 0 for all rows."""
         self._node = node
         self._sync = sync
+        self._since_version = since_version
         self._pulls: dict[FinalSyncRequest, asyncio.Task[None]] = {}
 
     async def receive(self, body: bytes) -> bytes:
@@ -74,7 +80,9 @@ class FinalSync:
             for ended in [one for one, pull in self._pulls.items() if pull.done()]:
                 # It failed, or its answer was never asked for; a new request compares again.
                 del self._pulls[ended]
-            task = self._pulls[request] = asyncio.create_task(self._sync.pull(place, request.from_node))
+            since, peer = self._since_version(request.shard_id), request.from_node
+            pulling = self._sync.pull_since(place, peer, since) if since else self._sync.pull(place, peer)
+            task = self._pulls[request] = asyncio.create_task(pulling)
             task.add_done_callback(lambda done: done.cancelled() or done.exception())
         await asyncio.wait({task}, timeout=_ANSWER_S)
         if not task.done():
@@ -84,11 +92,13 @@ class FinalSync:
         return encode(FinalSyncAnswer(holds_all=True))
 
 
-async def ask_for_final_sync(node: LocalNode, owner: DataNode, shard_id: int, index: int, changes: int) -> bool:
+async def ask_for_final_sync(
+    node: LocalNode, owner: DataNode, shard_id: int, index: int, changes: int, path: str = ABSORB_PATH
+) -> bool:
     """Whether an owner holds all rows that this node has of a shard. Raises DSDBError where it cannot tell."""
     assert node.data_id is not None
     body = encode(FinalSyncRequest(shard_id, node.data_id, index, changes, node.started_ns))
-    raw = await node.peers.call(owner.tcp_addr, "POST", ABSORB_PATH, body, timeout_s=_ASK_TIMEOUT_S)
+    raw = await node.peers.call(owner.tcp_addr, "POST", path, body, timeout_s=_ASK_TIMEOUT_S)
     return decode_answer(raw, FinalSyncAnswer, owner.tcp_addr).holds_all
 
 

@@ -116,8 +116,8 @@ class ShardReceiver:
             if one.error
         ]
 
-    def on_store_opened(self) -> None:
-        """Start the copies that waited for the storage to open."""
+    def wake(self) -> None:
+        """Start the copies that waited for the storage to open, or for an older copy to be handed over."""
         self._changed.set()
 
     async def run(self) -> None:
@@ -146,7 +146,9 @@ class ShardReceiver:
         node = self._node
         if node.data_id is None or self._storage.opened is None:
             return {}
-        places = lookups.shards_arriving(node.metadata.state, node.data_id)
+        arriving = lookups.shards_arriving(node.metadata.state, node.data_id)
+        # A new replica must not inherit the rows of an older copy.
+        places = [place for place in arriving if place.shard.id not in self._storage.losses.older]
         return {place.shard.id: place for place in sorted(places, key=lambda place: -place.group.end_ns)}
 
     async def _end_copy(self, shard_id: int) -> None:

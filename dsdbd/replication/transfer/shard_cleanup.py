@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
+from dsdbd.cluster.disks.lost import set_aside_unknown
 from dsdbd.cluster.load.backoff import Backoff
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.errors import DSDBError, NoLeader
@@ -36,7 +37,7 @@ class ShardCleanup:
 
     A node that has just started may hold metadata older than its shards, so nothing is removed before a barrier has
     shown that the metadata are current. Files of a moved shard go only after an owner has confirmed that it holds all
-    of their rows. After a crash half-way the next run removes the rest.
+    of their rows. Shards that the metadata never knew are set aside. After a crash the next run removes the rest.
     """
 
     def __init__(self, node: LocalNode, storage: LocalStore, detector: FailureDetector) -> None:
@@ -52,8 +53,13 @@ class ShardCleanup:
 
     async def run(self) -> None:
         """Remove files after every change of the metadata; runs until cancelled."""
+        # Shards may have been dropped while this node was down.
+        self._changed.set()
         while True:
             await self._next_run()
+            if self._storage.waiting:
+                await self._run_again_in(_RETRY_S)
+                continue
             try:
                 await self._remove_dropped()
                 await self._remove_moved()
@@ -89,6 +95,8 @@ class ShardCleanup:
             return
         await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
 
+        if unknown := [shard for shard in store.shards() if self._was_never_known(shard.key)]:
+            await asyncio.to_thread(set_aside_unknown, store, unknown, self._storage.losses)
         removed = await asyncio.to_thread(store.retain, self._is_stored)
         if removed:
             log.info("files of dropped shards removed", shards=removed)
@@ -103,6 +111,11 @@ class ShardCleanup:
             return is_given_up(self._node.metadata.state, key.shard_id)
         return key_of(place) == key
 
+    def _was_never_known(self, key: ShardKey) -> bool:
+        """Return True if the metadata is older than a shard, so that nobody can have dropped the shard."""
+        place = self._node.shards.get(key.shard_id)
+        return key.shard_id > self._node.metadata.state.max_shard_id if place is None else key_of(place) != key
+
     async def _remove_moved(self) -> None:
         """Remove the files of moved shards whose rows an owner holds."""
         store = self._storage.opened
@@ -113,12 +126,12 @@ class ShardCleanup:
         removed, moved = 0, dict(self._moved_away(store))
         for shard_id, index in moved.items():
             shard = store.shard(shard_id)
-            if shard is None:
+            if shard is None or shard_id in self._storage.losses.older:
                 continue
             changes = shard.changes
             if await is_held_by_an_owner(self._node, self._detector, shard_id, index, changes):
                 # Checked again by the newest metadata: the shard may have come back meanwhile.
-                gone = await asyncio.to_thread(store.retain, self._keeps_all_but(shard, changes))
+                gone = await asyncio.to_thread(self._remove_confirmed, store, shard, changes)
                 removed += gone
                 if gone:
                     self._moved.pop(shard_id, None)
@@ -128,6 +141,15 @@ class ShardCleanup:
         if removed < len(moved):
             self._waiting += 1
             await self._run_again_in(_BACKOFF.pause_s(self._waiting))
+
+    def _remove_confirmed(self, store: Store, shard: Shard, changes: int) -> int:
+        """Remove a moved shard, or set it aside if it has corrupt files, which the owner could not pull; blocks."""
+        keeps = self._keeps_all_but(shard, changes)
+        if not shard.has_quarantined_files() or keeps(shard.key):
+            return store.retain(keeps)
+        directory = store.set_aside([shard])
+        log.warning("moved shard with corrupt files set aside", shard=shard.shard_id, directory=str(directory))
+        return 1
 
     def _moved_away(self, store: Store) -> dict[int, int]:
         """Shards with files on this node that it neither owns nor copies, by its metadata."""

@@ -1,95 +1,186 @@
-"""Brings points back that only former voters had a shard for, when such a node joins a recovered cluster.
+"""Restores the points of shards that the metadata has not known since ``dsdbd recover``.
 
-The metadata that ``dsdbd recover`` went on with may not know the newest shards (``meta.recovery``). A node that comes
-back still has their files. It writes their rows again, each with the version that it had, into the shards of today;
-then the files go. Every owner does so, and a repetition after a crash changes nothing.
+The surviving node may have missed the newest shards (``meta.recovery``). A node that returns still has their files. It
+writes their rows and tombstones into the current shards, each with its original version, and then removes the files.
+Every former owner does so, and repeating it after a crash changes nothing. Until then, the ``recovery`` health check
+lists the shards and the command that brings them back.
 """
 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
+import shlex
+from typing import TYPE_CHECKING, NamedTuple
 
 import structlog
 
+from dsdbd.cluster.disks.lost import shards_lost_in_recovery
 from dsdbd.coordinator.writes.consistency import Consistency
+from dsdbd.coordinator.writes.points_writer import EXPIRED_REASON
 from dsdbd.errors import DSDBError
-from dsdbd.meta.recovery import is_given_up
+from dsdbd.influxql.format.expressions import quote_identifier
+from dsdbd.meta.refusals import shard_list
+from dsdbd.meta.state import AUTOGEN
 from dsdbd.meta.state.lookups import stored_names
 from dsdbd.system.clock import until_beat_s
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
+    from dsdbd.coordinator.writes.deletes import Deleter
     from dsdbd.coordinator.writes.points_writer import PointsWriter
-    from dsdbd.storage import ShardKey
-    from dsdbd.storage.shard.shard import Shard
+    from dsdbd.meta.state import MetaState, RetentionPolicy
+    from dsdbd.storage import Shard, ShardKey
 
 log = structlog.get_logger("services")
 _LOOK_S = 2.0
 _BARRIER_TIMEOUT_S = 5.0
+_MAX_SUGGESTED_REPLICAS = 3
+
+
+class _Rejection(NamedTuple):
+    """Why a retention policy rejected points of a shard; ``expired``: its duration is the cause."""
+
+    reason: str
+    expired: bool
+    policy: RetentionPolicy
+
+    def applies_to(self, policy: RetentionPolicy) -> bool:
+        """Return True if the duration and the field types are unchanged, so that a retry would also fail."""
+        return policy.duration_ns == self.policy.duration_ns and (self.expired or policy.schema is self.policy.schema)
 
 
 class UnknownShards:
-    """Looks for such shards on this node and empties them; to be used on the event loop."""
+    """Finds such shards on this node and writes their points again. Use it on the event loop."""
 
-    def __init__(self, node: LocalNode, storage: LocalStore, writer: PointsWriter) -> None:
+    def __init__(self, node: LocalNode, storage: LocalStore, writer: PointsWriter, deleter: Deleter) -> None:
         self._node = node
         self._storage = storage
         self._writer = writer
-        self._kept: set[int] = set()
-        """Shards whose files stay, because not all of their rows can be written."""
+        self._deleter = deleter
+        self._rejections: dict[int, _Rejection] = {}
+        self._failures: dict[int, str] = {}
+        node.health.register_warnings("recovery", self._problems)
 
     async def run(self) -> None:
-        """Look again and again until cancelled; a shard that could not be written is tried again."""
+        """Write the points of every shard whose retention policy exists; runs until cancelled."""
         while True:
             await asyncio.sleep(until_beat_s(_LOOK_S))
             for shard in self._found():
+                if not self._node.metadata.has_leader() or not self._is_due(shard):
+                    continue
                 try:
                     await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
                     await self._write_again(shard)
                 except (DSDBError, OSError) as error:
+                    self._failures[shard.shard_id] = str(error)
                     log.info("points of a former shard wait", shard=shard.shard_id, reason=str(error))
 
     def _found(self) -> list[Shard]:
-        state, store = self._node.metadata.state, self._storage.opened
-        if store is None or not state.recoveries or not self._node.metadata.has_leader():
-            return []
-        return [one for one in store.shards() if is_given_up(state, one.shard_id) and one.shard_id not in self._kept]
+        store = self._storage.opened
+        return [] if store is None else shards_lost_in_recovery(self._node, store)
+
+    def _is_due(self, shard: Shard) -> bool:
+        target = _target_of(self._node.metadata.state, shard.key)
+        rejection = self._rejections.get(shard.shard_id)
+        return target is not None and (rejection is None or not rejection.applies_to(target[1]))
 
     async def _write_again(self, shard: Shard) -> None:
-        place = self._policy_of(shard.key)
-        if place is None:
-            self._keep(shard, f"database {shard.key.database} or its policy {shard.key.policy} does not exist here")
+        target = _target_of(self._node.metadata.state, shard.key)
+        if target is None:
             return
+        database, policy = target
         store, rows = self._storage.require(), 0
-        # The times of its group matter to digests only.
+        if shard.dropped:
+            return
+        self._rejections.pop(shard.shard_id, None)
+        # The time range of the shard group matters only for digests.
         replica = store.make_replica(shard.key, 0, 1)
+        # Another former owner may have missed a delete, and write the deleted rows again.
+        tombstones = await asyncio.to_thread(replica.tombstones)
+        await self._deleter.restore(policy, tombstones)
+        reasons: list[str] = []
         for measurement in await asyncio.to_thread(replica.measurements):
             pieces = replica.export(measurement)
             while (points := await asyncio.to_thread(next, pieces, None)) is not None:
                 dropped = await self._writer.restore(
-                    database=place[0], policy=place[1], points=[points], consistency=Consistency.QUORUM
+                    database=database, policy=policy.name, points=[points], consistency=Consistency.QUORUM
                 )
-                if dropped:
-                    self._keep(shard, dropped[0].reason)
-                    return
+                reasons = reasons or [one.reason for one in dropped]
                 rows += len(points)
-        await asyncio.to_thread(store.retain, lambda key: key != shard.key)
+        # The rows may have created shard groups, which also need the tombstones.
+        _, policy = _target_of(self._node.metadata.state, shard.key) or target
+        await self._deleter.restore(policy, tombstones)
+        self._failures.pop(shard.shard_id, None)
+        if reasons:
+            self._rejections[shard.shard_id] = _Rejection(reasons[0], reasons[0] == EXPIRED_REASON, policy)
+            log.warning(
+                "points of a former shard stay where they are", directory=str(shard.directory), reason=reasons[0]
+            )
+            return
+        if await asyncio.to_thread(shard.has_quarantined_files):
+            directory = await asyncio.to_thread(store.set_aside, [shard])
+            log.warning("moved shard with corrupt files set aside", shard=shard.shard_id, directory=str(directory))
+        else:
+            await asyncio.to_thread(store.retain, lambda key: key != shard.key)
         log.warning("points of a former shard written again", shard=shard.shard_id, rows=rows)
 
-    def _keep(self, shard: Shard, reason: str) -> None:
-        self._kept.add(shard.shard_id)
-        log.warning("points of a former shard stay where they are", directory=str(shard.directory), reason=reason)
+    def _problems(self) -> Iterator[str]:
+        by_advice: dict[tuple[str, str, str], list[int]] = {}
+        for shard in self._found():
+            by_advice.setdefault((shard.key.database, shard.key.policy, self._advice(shard)), []).append(shard.shard_id)
+        for (database, policy, advice), shards in by_advice.items():
+            yield (
+                f"shards {shard_list(sorted(shards))} of {quote_identifier(database)}.{quote_identifier(policy)} are "
+                f"on this node, but the recovered metadata does not know them. {advice}"
+            )
 
-    def _policy_of(self, key: ShardKey) -> tuple[str, str] | None:
-        """Database and policy that have the shards of these names now."""
-        return next(
-            (
-                (database.name, policy.name)
-                for database in self._node.metadata.state.databases.values()
-                for policy in database.policies.values()
-                if stored_names(database.name, policy) == (key.database, key.policy)
-            ),
-            None,
+    def _advice(self, shard: Shard) -> str:
+        """Return what happens to the points of a shard next, or the commands that bring them back."""
+        state = self._node.metadata.state
+        target = _target_of(state, shard.key)
+        rejection = self._rejections.get(shard.shard_id)
+        set_aside = f"dsdb node set-aside {self._node.data_id}"
+        if target is None:
+            autocreate = self._node.config.meta.retention_autocreate
+            reason, statement = "Their points are not served", _create_statement(state, shard.key, autogen=autocreate)
+        elif rejection is None or not rejection.applies_to(target[1]):
+            failure = self._failures.get(shard.shard_id)
+            return "Their points are being restored" + (f"; the last attempt failed: {failure}" if failure else "")
+        elif rejection.expired:
+            names = f"{quote_identifier(target[1].name)} ON {quote_identifier(target[0])}"
+            reason = "Some of their points are older than the retention policy allows"
+            statement = f"ALTER RETENTION POLICY {names} DURATION INF"
+        else:
+            return (
+                f"Some of their points were rejected: {rejection.reason}. To load them into another database with "
+                f"dsdb import, first run: {set_aside}"
+            )
+        return (
+            f"{reason}. Bring them back with: dsdb -execute {shlex.quote(statement)} "
+            f"(or, if you do not need them: {set_aside})"
         )
+
+
+def _target_of(state: MetaState, key: ShardKey) -> tuple[str, RetentionPolicy] | None:
+    """Return the database name and the retention policy that take the points of a shard; None if there is none."""
+    for database in state.databases.values():
+        for policy in database.policies.values():
+            if stored_names(database.name, policy) == (key.database, key.policy):
+                return database.name, policy
+    named = state.databases.get(key.database)
+    found = None if named is None else named.policies.get(key.policy)
+    return None if found is None else (key.database, found)
+
+
+def _create_statement(state: MetaState, key: ShardKey, *, autogen: bool) -> str:
+    """Return the InfluxQL that creates a shard's retention policy; ``autogen``: CREATE DATABASE creates that one."""
+    database = quote_identifier(key.database)
+    statements = [] if key.database in state.databases else [f"CREATE DATABASE {database}"]
+    if not (statements and autogen and key.policy == AUTOGEN):
+        replicas = max(1, min(len(state.data_nodes), _MAX_SUGGESTED_REPLICAS))
+        policy = quote_identifier(key.policy)
+        statements.append(f"CREATE RETENTION POLICY {policy} ON {database} DURATION INF REPLICATION {replicas}")
+    return "; ".join(statements)

@@ -201,6 +201,17 @@ class Replica:
                     f"{error.message}; it was found while shard {self.shard.shard_id} was read; read again"
                 ) from error
 
+    def has_rows_outside(self) -> bool:
+        """Return True if the shard has a row outside the time range of its shard group. Raises as ``export`` does."""
+        before = [(MIN_NS, self.start_ns - 1)] if self.start_ns > MIN_NS else []
+        after = [(self.end_ns, MAX_NS)] if self.end_ns < MAX_NS else []
+        return any(
+            len(points)
+            for name in self.measurements()
+            for min_ns, max_ns in (*before, *after)
+            for points in self.export(name, min_ns=min_ns, max_ns=max_ns)
+        )
+
     def missing(self, points: Points) -> Points | None:
         """Those of another replica's rows that have a value which this shard is missing; None when it has all.
 

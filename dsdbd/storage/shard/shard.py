@@ -20,7 +20,7 @@ from dsdbd.storage.measurement.head import Head
 from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS
 from dsdbd.storage.segment.file_name import parse_segment_name
 from dsdbd.storage.settings import ShardKey
-from dsdbd.storage.shard.directory import ShardResources
+from dsdbd.storage.shard.directory import CORRUPT_DIR, ShardResources
 from dsdbd.storage.shard.file_exchange import FileExchange
 from dsdbd.storage.shard.flush import HeadFlusher
 from dsdbd.storage.shard.generations import Generations
@@ -305,9 +305,17 @@ class Shard:
                 return math.inf
             return max((one.modified_s for one in state.files()), default=math.inf)
 
-    def remove_files(self) -> None:
-        """Delete the shard's directory; nothing is written to it afterwards. Raises OSError."""
+    def remove_files(self, move_to: Path | None = None) -> None:
+        """Delete the shard's directory, or move it to ``move_to``; nothing is written to it afterwards.
+
+        Raises OSError.
+        """
         with self.state.files_lock:
+            if move_to is not None and self.directory.exists():
+                durable_files.make_dirs(move_to.parent)
+                self.directory.rename(move_to)
+                durable_files.fsync_dir(move_to.parent)
+                durable_files.fsync_dir(self.directory.parent)
             self.state.generations.dropped = True
             durable_files.remove_tree(self.directory)
         # The disk has its space back only when no reader keeps them open.
@@ -344,6 +352,10 @@ class Shard:
     def damages(self) -> int:
         """Grows with each damaged file, before any reader continues without it."""
         return self.state.damages
+
+    def has_quarantined_files(self) -> bool:
+        """Return True if the directory holds corrupt segments, which no replica can have read. Raises OSError."""
+        return any(self.directory.glob(f"*/{CORRUPT_DIR}/*"))
 
     def sizes(self) -> ShardSizes:
         """Sizes now, which are added up again only after a change.

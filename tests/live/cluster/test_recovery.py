@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import os
+import time
 from typing import TYPE_CHECKING
 
 import pytest
 
+from dsdbd.storage import Store
+from dsdbd.storage.blocks.tombstone import Tombstone
 from tests.live.cluster.test_bootstrap import no_traceback
+from tests.live.cluster.test_older_copies import dsdb, rows_set_aside
 from tests.live.cluster.test_votes import voters
 from tests.live.daemons import wait_until
 from tests.live.preloaded import start_dsdbd
@@ -78,3 +82,57 @@ def test_one_node_goes_on_alone_and_the_others_join_it(cluster: Cluster) -> None
     second.rows("CREATE DATABASE through_another")
     wait_until(lambda: ["through_another"] in third.rows("SHOW DATABASES"), "one cluster")
     no_traceback(cluster.daemons)
+
+
+def test_unknown_shards_are_reported_with_the_command_that_restores_them(cluster: Cluster) -> None:
+    first, second, left = cluster.grow(3)
+    first.rows("CREATE DATABASE known")
+    wait_until(lambda: ["known"] in left.rows("SHOW DATABASES"), "the survivor knows the database")
+    assert left.stop() == 0
+    create = (
+        'CREATE DATABASE "it\'s new"; CREATE DATABASE unwanted; '
+        "CREATE RETENTION POLICY week ON known DURATION INF REPLICATION 3"
+    )
+    wait_until(lambda: all("error" not in one for one in first.query(create).get("results", [["error"]])), "created")
+    for database, policy in (("it's new", ""), ("unwanted", ""), ("known", "week")):
+        response = first.write("m v=1 1\nm v=2 2", db=database, rp=policy, consistency="quorum")
+        assert response.status == 204, response.body
+    first.kill()
+    second.kill()
+    # Only the first owner has this delete.
+    delete_offline(first, "it's new", Tombstone("m", None, 1, 1, time.time_ns()))
+    code, said = recover(left, "-yes")
+    assert code == 0 and "users and databases that were dropped" in said and "old passwords" in said
+
+    left.start()
+    first.start()
+
+    def problems() -> list[str]:
+        return [one for one in left.status()["problems"] if "recovered metadata does not know" in one]
+
+    wait_until(lambda: len(problems()) == 3, "the status lists the shards")
+    for problem in problems():
+        if "unwanted" not in problem:
+            assert dsdb(left, problem.partition("back with: ")[2].partition(" (or")[0]).returncode == 0
+    wait_until(lambda: len(problems()) == 1, "two warnings clear")
+    done = dsdb(left, problems()[0].rpartition(": ")[2].removesuffix(")"))
+    assert "sudo dsdb import" in done.stdout
+    assert not problems()
+    assert rows_set_aside(first, "unwanted") == 2
+
+    # The second owner returns later, with the deleted point.
+    second.start()
+    wait_until(lambda: second.log.count("points of a former shard written again") == 2, "it writes its points")
+    assert [row[1] for row in left.rows("SELECT v FROM m", db="it's new", consistency="quorum")] == [2]
+    assert len(left.rows("SELECT v FROM week.m", db="known")) == 2
+    no_traceback(cluster.daemons)
+
+
+def delete_offline(daemon: Daemon, database: str, tombstone: Tombstone) -> None:
+    """Store a tombstone in the shards of a stopped node."""
+    store = Store(data_dir=daemon.root / "data", wal_dir=daemon.root / "wal")
+    store.open(lambda _: None)
+    try:
+        store.delete_all([(shard.key, [tombstone]) for shard in store.shards() if shard.key.database == database])
+    finally:
+        store.close()

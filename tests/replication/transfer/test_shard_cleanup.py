@@ -45,3 +45,24 @@ def test_rows_written_after_the_confirmation_stay(tmp_path: Path) -> None:
 def test_a_changed_content_needs_a_new_confirmation() -> None:
     asked = FinalSyncRequest(7, 1, 5, 3, 100)
     assert asked not in {FinalSyncRequest(7, 1, 5, 4, 100), FinalSyncRequest(7, 1, 5, 3, 101)}
+
+
+def test_moved_shard_with_corrupt_files_is_set_aside(tmp_path: Path) -> None:
+    async def remove() -> None:
+        node = lone_node(tmp_path, state_of(Shard(7, (2,))))
+        store = open_store(tmp_path)
+        services = services_of(node, store)
+        try:
+            put(store, 1, [("h", 1, {"f": 1.0})], KEY)
+            shard = store.shard(7)
+            assert shard is not None
+            (shard.directory / "m" / "corrupt").mkdir(parents=True)
+            (shard.directory / "m" / "corrupt" / "00000009.parquet").write_bytes(b"partly readable")
+            cleanup = ShardCleanup(node, services.storage, services.detector)
+            assert cleanup._remove_confirmed(store, shard, shard.changes) == 1
+            assert not store.shards()
+            assert len(list(tmp_path.glob("*/.set-aside/*/data/d/p/7/m/corrupt/*.parquet"))) == 1
+        finally:
+            store.close()
+
+    asyncio.run(remove())

@@ -1,0 +1,97 @@
+"""The consequences of an accepted disk loss that outlive a restart, stored in the metadata directory.
+
+Earlier releases ignore the file.
+"""
+
+from __future__ import annotations
+
+import threading
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from dsdbd.decoding import decode_json
+from dsdbd.errors import StartError
+from dsdbd.system import durable_files
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping
+    from pathlib import Path
+
+LOSSES_FILE = "losses.json"
+
+
+class _Content(msgspec.Struct, frozen=True):
+    """The content of the file; see ``Losses``."""
+
+    incomplete: frozenset[int] = frozenset()
+    set_aside: tuple[str, ...] = ()
+    older: dict[int, tuple[int, ...]] = {}
+    format: int = 1
+
+
+class Losses:
+    """The unresolved losses of one node. Any thread may use it; methods that change it block and raise OSError."""
+
+    def __init__(self, meta_dir: Path) -> None:
+        """Read the file, if it exists. Raises StartError."""
+        self._path = meta_dir / LOSSES_FILE
+        self._lock = threading.Lock()
+        try:
+            self._content = decode_json(self._path.read_bytes(), _Content)
+        except FileNotFoundError:
+            self._content = _Content()
+        except (OSError, msgspec.MsgspecError, UnicodeDecodeError) as error:
+            raise StartError(
+                f"cannot read {self._path}: {error}. The file lists the shards that an accepted disk loss affected; "
+                f"to start without that list, run: sudo mv {self._path} {self._path}.corrupt"
+            ) from error
+
+    @property
+    def incomplete(self) -> frozenset[int]:
+        """The IDs of shards that may have lost points because no intact replica was left."""
+        return self._content.incomplete
+
+    @property
+    def set_aside(self) -> tuple[str, ...]:
+        """The directories with shards that were set aside because the metadata never knew them."""
+        return self._content.set_aside
+
+    @property
+    def older(self) -> Mapping[int, tuple[int, ...]]:
+        """The shards of an older copy that wait for an owner, each with its other owners at the time of the loss."""
+        return self._content.older
+
+    def add(
+        self,
+        *,
+        incomplete: Collection[int] = (),
+        set_aside: Collection[str] = (),
+        older: Mapping[int, tuple[int, ...]] | None = None,
+    ) -> None:
+        """Record further losses."""
+        with self._lock:
+            known = self._content
+            self._save(
+                _Content(
+                    known.incomplete.union(incomplete),
+                    (*known.set_aside, *set_aside),
+                    {**(older or {}), **known.older},
+                )
+            )
+
+    def release(self, shard_ids: Collection[int]) -> None:
+        """Record that these shards of an older copy no longer wait."""
+        with self._lock:
+            older = {one: owners for one, owners in self._content.older.items() if one not in shard_ids}
+            self._save(msgspec.structs.replace(self._content, older=older))
+
+    def acknowledge(self) -> None:
+        """Forget the losses that an administrator has dealt with; older copies continue to wait."""
+        with self._lock:
+            self._save(_Content(older=self._content.older))
+
+    def _save(self, content: _Content) -> None:
+        if content != self._content:
+            durable_files.write_atomic(self._path, msgspec.json.encode(content))
+            self._content = content

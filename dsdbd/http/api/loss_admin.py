@@ -1,0 +1,61 @@
+"""The endpoints of ``dsdb node acknowledge-loss`` and ``dsdb node set-aside``; the specified node does the work."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+import msgspec
+from aiohttp import web
+
+from dsdbd.cluster.rpc.client import UnknownRoute
+from dsdbd.decoding import decode_json
+from dsdbd.errors import NotFound, RequestError
+from dsdbd.http.server.audit_log import log_operation
+from dsdbd.http.server.request_body import read_body
+
+if TYPE_CHECKING:
+    from dsdbd.cluster.local_node import LocalNode
+    from dsdbd.http.auth.authorizer import Authorizer
+
+_MAX_BODY_BYTES = 4096
+_TIMEOUT_S = 50.0
+
+
+class _Request(msgspec.Struct, forbid_unknown_fields=True):
+    """The request body: a node's data ID or meta ID."""
+
+    node: int
+
+
+class LossAdmin:
+    """Forwards an administrator's request to the data node that reports the warning."""
+
+    def __init__(self, node: LocalNode, auth: Authorizer) -> None:
+        self._node = node
+        self._auth = auth
+
+    def routes(self) -> list[web.RouteDef]:
+        """Return the routes."""
+        return [
+            web.post("/cluster/acknowledge-loss", partial(self._forward, "acknowledge-loss")),
+            web.post("/cluster/set-aside", partial(self._forward, "set-aside")),
+        ]
+
+    async def _forward(self, command: str, request: web.Request) -> web.StreamResponse:
+        await self._auth.require_admin(request)
+        try:
+            node_id = decode_json(await read_body(request, _MAX_BODY_BYTES), _Request).node
+        except msgspec.MsgspecError as error:
+            raise RequestError(f'invalid request body: {error}; send {{"node": 4}}') from error
+        log_operation(request, f"node {command}", node=node_id)
+        state = self._node.metadata.state
+        uuids = {one.uuid for one in state.nodes if one.id == node_id}
+        peer = next((one for one in state.data_nodes if one.uuid in uuids), None)
+        if peer is None:
+            raise NotFound(f"data node {node_id} not found; dsdb node list shows the node IDs")
+        try:
+            body = await self._node.peers.call(peer.tcp_addr, "POST", f"/internal/{command}", b"", timeout_s=_TIMEOUT_S)
+        except UnknownRoute as error:
+            raise RequestError(f"node {node_id} runs an earlier release without this command; upgrade it") from error
+        return web.Response(body=body, content_type="application/json")

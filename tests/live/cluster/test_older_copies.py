@@ -1,0 +1,217 @@
+"""After -accept-lost-data, no last replica is given up, and deleted points stay deleted."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import shutil
+import subprocess
+import sys
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import numpy as np
+import pytest
+from msgspec.structs import replace
+
+from dsdbd.model.columns import Batch
+from dsdbd.model.encoding.batch_codec import encode_batch
+from dsdbd.storage import Store
+from tests.live.cluster.test_disks import checks, count, fill
+from tests.live.coordinator.test_writes_during_failures import data_id
+from tests.live.daemons import META_ONLY, request, wait_until
+from tests.storage.storage_model import make_points
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from tests.live.daemons import Cluster, Daemon
+
+pytestmark = pytest.mark.slow
+DATA_ONLY = {"meta": ["enabled = false"], "hinted-handoff": ["enabled = false"]}
+MONTH_NS = 30 * 86_400 * 10**9
+
+
+def dsdb(daemon: Daemon, command: str) -> subprocess.CompletedProcess[str]:
+    """Run a ``dsdb`` command line from a message against a node."""
+    program, *words = shlex.split(command)
+    address = ["-host", daemon.host, "-port", str(daemon.http_port)]
+    return subprocess.run(
+        [Path(sys.executable).with_name(program), *words, *address], capture_output=True, text=True, timeout=60
+    )
+
+
+def warning(daemon: Daemon, name: str) -> str:
+    return " | ".join(check["message"] for check in daemon.get("/health").json["checks"] if check["name"] == name)
+
+
+def two_owners(cluster: Cluster) -> tuple[Daemon, Daemon]:
+    """Start a meta node and two data nodes without hinted handoff, which both own the shard of database d."""
+    meta = cluster.add(settings=META_ONLY).start()
+    first, second = (cluster.add(join=[meta.meta_address], settings=DATA_ONLY) for _ in range(2))
+    first.start(wait=False)
+    second.start()
+    first.wait_ready()
+    first.rows("CREATE DATABASE d WITH REPLICATION 2")
+    return first, second
+
+
+def fill_long_ago(daemon: Daemon) -> None:
+    """Store ten points with a version whose tombstones could have expired by now."""
+    version = time.time_ns() - MONTH_NS
+    points = make_points([(f"h{number}", number + 1, {"i": number}) for number in range(10)])
+    points = replace(points, fields={"v": points.fields["i"]}, versions=np.full(10, version, np.int64))
+    body = encode_batch(Batch(version, (points,)))
+    response = request(
+        "POST", daemon.url("/cluster/restore/points", database="d", retention="autogen", consistency="all"), body
+    )
+    assert response.json == {"dropped": []}
+
+
+def snapshot(daemon: Daemon, names: Sequence[str] = ("data", "wal")) -> None:
+    """Kill a node, so that its newest rows are only in the WAL, and copy its directories."""
+    daemon.kill()
+    for name in names:
+        shutil.copytree(daemon.root / name, daemon.root / "snapshot" / name)
+
+
+def roll_back(daemon: Daemon) -> None:
+    """Put the snapshot of a stopped node back, and accept the loss at its next start."""
+    for copy in (daemon.root / "snapshot").iterdir():
+        shutil.rmtree(daemon.root / copy.name)
+        copy.rename(daemon.root / copy.name)
+    accept_loss(daemon)
+
+
+def accept_loss(daemon: Daemon) -> None:
+    numbers = json.loads((daemon.root / "meta" / "disks.json").read_text())["numbers"]
+    daemon.arguments = [f"-accept-lost-data={numbers['data']}"]
+
+
+def rows_set_aside(daemon: Daemon, database: str) -> int:
+    """Return the number of rows of a database in the node's set-aside directories, without the node's WAL."""
+    rows = 0
+    for number, directory in enumerate((daemon.root / "data" / ".set-aside").glob("*/data")):
+        store = Store(data_dir=directory, wal_dir=daemon.root / f"empty-wal{number}")
+        store.open(lambda _: None)
+        try:
+            for shard in store.shards():
+                if (shard.key.database, shard.key.policy) == (database, "autogen"):
+                    rows += sum(map(len, store.make_replica(shard.key, 0, 1).export("m")))
+        finally:
+            store.close()
+    return rows
+
+
+def test_intact_owner_takes_recent_points_but_not_deleted_ones(cluster: Cluster) -> None:
+    older, intact = two_owners(cluster)
+    fill_long_ago(older)
+    intact.kill()
+    wait_until(lambda: older.write("m,h=recent v=1i 100", db="d", consistency="one").status == 204, "one replica")
+    snapshot(older)
+    assert older.start().stop() == 0
+    intact.start()
+    # The response reports that the other owner missed the delete.
+    intact.query("DELETE FROM m WHERE time < 4", db="d")
+    assert intact.stop() == 0
+    # The tombstones expire.
+    (tombstones,) = (intact.root / "data" / "d").rglob("tombstones.json")
+    tombstones.unlink()
+
+    # The other owner is down at first, and the wait survives a restart.
+    roll_back(older)
+    older.start()
+    wait_until(lambda: "handover" in checks(older), "the older copy waits")
+    older.kill()
+    older.start()
+    intact.start()
+    wait_until(lambda: "handover" not in checks(older), "the older copy is handed over")
+    wait_until(lambda: "," in older.rows("SHOW SHARDS")[0][-1], "the shard has two owners again", 60)
+    assert [count(node) for node in (older, intact)] == [10 - 3 + 1] * 2
+    assert rows_set_aside(older, "d") == 11
+
+
+def test_older_copy_is_served_when_the_other_owner_is_lost(cluster: Cluster) -> None:
+    older, dead = two_owners(cluster)
+    fill(older, 10)
+    dead_id = data_id(dead)
+    snapshot(older)
+    assert older.start().stop() == 0
+    dead.kill()
+    roll_back(older)
+    older.start()
+    command = f"dsdb -execute 'DROP DATA SERVER {dead_id} FORCE'"
+    wait_until(lambda: command in warning(older, "handover"), "the warning has the command")
+    assert isinstance(count(older), str), "an error, because the other owner may have more"
+    assert dsdb(older, command).returncode == 0
+    wait_until(lambda: count(older) == 10 and "handover" not in checks(older), "the older copy is served")
+    assert "lost" in checks(older)
+
+
+def test_owner_with_an_empty_disk_takes_all_points_of_an_older_copy(cluster: Cluster) -> None:
+    older, empty = two_owners(cluster)
+    fill_long_ago(older)
+    snapshot(older)
+    assert older.start().stop() == 0
+    empty.kill()
+    for name in ("data", "wal"):
+        shutil.rmtree(empty.root / name)
+    accept_loss(empty)
+    roll_back(older)
+    # The first node to accept its loss gives up the shard, which leaves the empty one as the only owner.
+    older.start()
+    empty.start()
+    wait_until(lambda: count(empty) == count(older) == 10, "the points are back")
+
+
+def test_lost_warning_lasts_until_it_is_acknowledged_or_the_shard_is_gone(cluster: Cluster) -> None:
+    node = cluster.add().start()
+    for name in ("d", "dropped"):
+        node.rows(f"CREATE DATABASE {name}")
+        fill(node, 1, database=name)
+    assert node.stop() == 0
+    shutil.rmtree(node.root / "data")
+    accept_loss(node)
+    node.start().kill()
+    node.arguments = []
+    node.start()
+    wait_until(lambda: "shards 1, 2." in warning(node, "lost"), "the warning survives a restart")
+    node.rows("DROP DATABASE dropped")
+    assert "shards 1." in warning(node, "lost")
+    refused = dsdb(node, "dsdb node acknowledge-loss 99")
+    assert refused.returncode == 1 and "data node 99 not found" in refused.stderr
+    assert dsdb(node, warning(node, "lost").rpartition(": ")[2]).returncode == 0
+    assert node.status()["status"] == "pass"
+    node.kill()
+    assert "lost" not in checks(node.start())
+
+
+def test_shards_whose_ids_older_metadata_has_reused_are_set_aside(cluster: Cluster) -> None:
+    node = cluster.add().start()
+    node.rows("CREATE DATABASE d; CREATE DATABASE other")
+    snapshot(node, ["meta"])
+    node.start()
+    # Shards 1, 2 and 3.
+    for time_ns in (1, 10**18, 2 * 10**18):
+        assert node.write(f"m v=1i {time_ns}", db="d").status == 204
+    assert node.stop() == 0
+    roll_back(node)
+    flag, node.arguments = node.arguments, []
+    node.start(wait=False)
+
+    def assigns_shard(database: str, shards: int) -> bool:
+        try:
+            node.write(f"m v=2i {5 * 10**17}", db=database)
+            return len(node.query("SHOW SHARD GROUPS")["results"][0]["series"][0]["values"]) == shards
+        except (OSError, KeyError):
+            return False
+
+    # Rejected writes assign IDs 1 and 2 again: to another time range, and to another database.
+    wait_until(lambda: assigns_shard("d", 1), "shard 1")
+    wait_until(lambda: assigns_shard("other", 2), "shard 2")
+    assert node.stop() == 0
+    node.arguments = flag
+    node.start()
+    assert f"sudo dsdb import {node.root}/data/.set-aside/" in warning(node, "lost")
+    assert rows_set_aside(node, "d") == 3
