@@ -150,6 +150,7 @@ class Admission:
         self._keyring = keyring
         self._joining: set[str] = set()
         self._between_votes = _NOBODY
+        self._dropping_meta = asyncio.Lock()
 
     def hello(self, asking_uuid: str) -> HelloAnswer:
         """The identity and progress of this node, for a node that looks for a cluster."""
@@ -280,7 +281,9 @@ class Admission:
         if meta is not None and request.role in ("", "meta"):
             if meta.tcp_addr == self._node.addresses.tcp and len(state.meta_nodes) > 1:
                 return await self._hand_over(raft, meta, request)
-            await self._drop_meta(raft, meta, request)
+            # Each removal must count the voters that the previous removal has left.
+            async with self._dropping_meta:
+                await self._drop_meta(raft, meta, request)
         elif data is not None and request.role in ("", "data"):
             await self._drop_data(data, force=request.force)
         elif request.role != "meta" and any(node.id == request.id for node in state.query_nodes):

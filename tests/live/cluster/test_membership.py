@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -254,6 +255,21 @@ def test_dropping_a_vote_that_is_needed_is_refused(cluster: Cluster) -> None:
     assert [row[2] for row in leader.servers()["meta_nodes"]] == [leader.address]
     leader.rows("CREATE DATABASE d")
     no_traceback(cluster.daemons)
+
+
+def test_concurrent_drops_leave_a_majority_that_is_up(cluster: Cluster) -> None:
+    """Each of the three removals is allowed by itself, but together they would leave one of two voters down."""
+    cluster.grow(5)
+    leader = cluster.leader()
+    wait_until(lambda: sum(node["votes"] for node in leader.status()["nodes"]) == 5, "five voters")
+    dead, *others = (daemon for daemon in cluster.daemons if daemon is not leader)
+    statements = [f"DROP META SERVER {meta_id(cluster, daemon)}" for daemon in others]
+    dead.kill()
+    wait_until(lambda: f"{dead.address} is down" in leader.get("/health").body.decode(), "the leader notices the crash")
+    with ThreadPoolExecutor(3) as pool:
+        results = [str(document) for document in pool.map(leader.query, statements)]
+    assert sum("would stop the metadata" in result for result in results) == 1, results
+    leader.rows("CREATE DATABASE d")
 
 
 @pytest.fixture
