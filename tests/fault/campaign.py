@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import re
 import shutil
 import sys
 import time
@@ -59,6 +60,11 @@ class Campaign:
         environ = released_environ(self.work / "released") if arguments.scenario == "upgrade" else {}
         self.cluster = FaultCluster(self.work, _DISK_BYTES, arguments.broken, environ)
         self.report: dict[str, Any] = {"seed": arguments.seed, "nodes": arguments.nodes, "rounds": []}
+        self._most_resident_bytes = _MEMORY_BYTES
+        if arguments.memory:
+            is_enforced = self.cluster.limit_memory(arguments.memory)
+            self.report["memory"] = {"limit_mib": arguments.memory >> 20, "cgroup": is_enforced}
+            self._most_resident_bytes = max(_MEMORY_BYTES, arguments.memory) if is_enforced else arguments.memory
 
     def run(self) -> None:
         """Run all rounds; the report is written after each."""
@@ -141,6 +147,7 @@ class Campaign:
         operations = cluster.last_operations(history, database, base_ns)
         owners, databases = cluster.owners(database), cluster.databases()
         cluster.stop(history)
+        cluster.record_oom_kills(history)
         history.close()
         verdicts = self._check(number, list(read(path)), load, owners, databases, operations, nemesis, members)
         self.report["rounds"].append(
@@ -192,7 +199,7 @@ class Campaign:
             check_available(history, members, self.arguments.unavailable_s),
             check_counters(history),
             check_health(history, members, self.arguments.seen_s, self.arguments.cleared_s),
-            check_bounded(history, _MEMORY_BYTES, _FILES),
+            check_bounded(history, self._most_resident_bytes, _FILES),
             check_last(history, numbers, operations),
             check_alive(history, frozenset({_DISK_FULL_CODE})),
         ]
@@ -211,9 +218,18 @@ class Campaign:
         for node in self.cluster.nodes:
             if node.alive:
                 node.kill()
+        self.cluster.remove_control_groups()
         if self.arguments.keep:
             for node in self.cluster.nodes:
                 shutil.copytree(node.disk.mount_point, node.root / "disk-copy", dirs_exist_ok=True)
+
+
+def _size(text: str) -> int:
+    """Return the bytes of a size such as ``512m`` or ``1g``."""
+    match = re.fullmatch(r"([1-9][0-9]*)([mg])", text.lower())
+    if match is None:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a size such as 512m or 1g")
+    return int(match[1]) << (20 if match[2] == "m" else 30)
 
 
 def parse(arguments: list[str]) -> argparse.Namespace:
@@ -222,6 +238,7 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--minutes", type=float, default=5.0, help="length of the campaign without the last checks")
     parser.add_argument("--seed", type=int, default=1, help="seed of the schedule of faults")
     parser.add_argument("--nodes", type=int, default=3)
+    parser.add_argument("--memory", type=_size, default=0, help="memory limit of each node, such as 512m")
     parser.add_argument("--round-s", type=float, default=240.0, help="seconds of load and faults before each check")
     parser.add_argument("--points-s", type=float, default=3000.0, help="target rate of points written a second")
     parser.add_argument("--most", type=int, default=1 << 30, help="most faults of a round")

@@ -64,6 +64,7 @@ def render(report: dict[str, Any], work: Path, took_s: float) -> str:
         f"seed {report.get('seed')}, {report.get('nodes')} nodes, {len(rounds)} rounds, {took_s / 60:.1f} minutes",
         f"faults {faults(report)}: " + ", ".join(f"{kind} {number}" for kind, number in kinds.most_common()),
         *_unsupported(report),
+        *_memory(report),
         f"points acknowledged at quorum or all: {acknowledged(report):,}",
         f"lost {total['lost']}, missing on a replica {total['missing']}, diverged {total['diverged']}",
         f"answers that missed acknowledged points {total['hidden']} of {total['answers']}",
@@ -81,6 +82,15 @@ def render(report: dict[str, Any], work: Path, took_s: float) -> str:
 def _unsupported(report: dict[str, Any]) -> list[str]:
     kinds = report.get("unsupported")
     return [f"faults that this machine cannot inject: {', '.join(kinds)}"] if kinds else []
+
+
+def _memory(report: dict[str, Any]) -> list[str]:
+    limit = report.get("memory")
+    if limit is None:
+        return []
+    most_mib = max((one["verdicts"]["not bounded"]["memory_mib"] for one in report["rounds"]), default=0)
+    how = "a cgroup" if limit["cgroup"] else "[data] max-memory, because no cgroup could be created"
+    return [f"memory of each node limited to {limit['limit_mib']} MiB by {how}; largest daemon {most_mib} MiB resident"]
 
 
 def _settled(one: dict[str, Any]) -> str:

@@ -26,7 +26,7 @@ _DISK = frozenset({"disk_full", "disk_stall"})
 _UNREADY = _STOPPED | _DISK | {"isolate", "isolate_leader"}
 """Faults during which the victim must not be ready."""
 JUDGED = _STOPPED | _CUT | _SLOW | _DISK | CLOCKS
-_HARMLESS = CLOCKS | {"join", "drain", "reload", "secret"}
+_HARMLESS = CLOCKS | {"join", "drain", "reload", "secret", "concurrent_secrets"}
 """Faults that make no node unreachable."""
 _ROUNDING_S = 0.001
 """Of times in the history: a sample taken as the next fault begins belongs to that fault."""

@@ -97,12 +97,14 @@ def check_counters(history: Iterable[dict[str, Any]]) -> Verdict:
 
 
 def check_bounded(history: Iterable[dict[str, Any]], memory_bytes: int, files: int) -> Verdict:
-    """No process uses more memory or open files than its limit."""
+    """No process uses more memory or open files than its limit, and the kernel kills none for lack of memory."""
     verdict = Verdict("not bounded")
     most_memory = most_files = 0
     for record in history:
         if record["kind"] == "sample":
             most_memory, most_files = max(most_memory, record["memory"]), max(most_files, record["files"])
+        elif record["kind"] == "oom":
+            verdict.problems.append(f"OOM kills on node {record['node']} at its memory limit: {record['kills']}")
     if most_memory > memory_bytes:
         verdict.problems.append(f"a node used {most_memory >> 20} MiB of memory; the limit is {memory_bytes >> 20}")
     if most_files > files:

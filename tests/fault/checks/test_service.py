@@ -64,6 +64,7 @@ def test_a_counter_that_goes_down_is_found() -> None:
     assert check_bounded([sample(1, 5)], 1 << 20, 9).ok
     assert not check_bounded([sample(1, 5)], (1 << 20) - 1, 9).ok
     assert not check_bounded([sample(1, 5)], 1 << 20, 8).ok
+    assert not check_bounded([sample(1, 5), {"kind": "oom", "node": 1, "kills": 1}], 1 << 20, 9).ok
 
 
 def test_a_node_that_fails_the_last_operations_is_found() -> None:

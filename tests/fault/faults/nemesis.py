@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from tests.fault.faults.membership import MembershipChanger
+from tests.fault.faults.changer import MembershipChanger
 from tests.fault.faults.schedule import ALONE, MEMBERSHIP, Fault
 from tests.fault.machine.netns import Network, between
 from tests.fault.nodes.node import HTTP_PORT, READY_TIMEOUT_S, FaultNode
@@ -40,6 +40,7 @@ class Nemesis:
     def __post_init__(self) -> None:
         self.changer = MembershipChanger(self)
         self._error: BaseException | None = None
+        self._injecting = threading.Lock()
 
     # --- members
 
@@ -53,6 +54,17 @@ class Nemesis:
                     return
             time.sleep(_PAUSE_S)
         raise TimeoutError(f"node {node.number} is still the victim of another fault")
+
+    def release(self, node: FaultNode) -> None:
+        """End the reservation of ``hold``."""
+        with self._lock:
+            self.busy.discard(node.number)
+
+    @contextlib.contextmanager
+    def suspended(self) -> Iterator[None]:
+        """Wait until the current faults are healed, and inject no further faults within the block."""
+        with self._injecting:
+            yield
 
     def join(self) -> FaultNode:
         """Add a node; it can be a victim as soon as it is a member."""
@@ -96,13 +108,14 @@ class Nemesis:
                     group.append(second)
             time.sleep(group[0].pause_s)
             threads = [threading.Thread(target=self._inject_or_fail, args=(fault,), daemon=True) for fault in group]
-            for thread in threads:
-                thread.start()
-            for thread in threads:
-                thread.join()
-            if self._error is not None:
-                raise RuntimeError("a fault could not be injected") from self._error
-            self.revive()
+            with self._injecting:
+                for thread in threads:
+                    thread.start()
+                for thread in threads:
+                    thread.join()
+                if self._error is not None:
+                    raise RuntimeError("a fault could not be injected") from self._error
+                self.revive()
         self.changer.end()
 
     def _inject_or_fail(self, fault: Fault) -> None:

@@ -33,12 +33,14 @@ WEIGHTS = {
     "rename": 4,
     "reload": 3,
     "secret": 2,
+    "concurrent_secrets": 3,
+    "lost_metadata": 2,
 }
 KINDS = tuple(WEIGHTS)
-MEMBERSHIP = frozenset({"join", "replace", "drain", "secret"})
+MEMBERSHIP = frozenset({"join", "replace", "drain", "secret", "concurrent_secrets", "lost_metadata"})
 """Changes of the cluster, which run beside other faults: a node joins, takes its share and is removed; a node is lost
-for good and replaced; a node is drained and takes its share again, which needs more nodes than replicas; all nodes get
-another secret."""
+for good and replaced; a node is drained and takes its share again, which needs more nodes than replicas; the secret is
+renewed on one node or on all nodes concurrently; a node loses its metadata directory and is recovered."""
 ALONE = frozenset({"kill_all", "kill_zone", "power_cut_all", "rolling"})
 """Faults of all nodes, or of all in a zone, injected while no other fault lasts."""
 CLOCKS = frozenset({"clock", "clock_leader"})
@@ -49,6 +51,8 @@ LENGTH_S = {
     "rename": (0.2, 2.0),
     "reload": (0.0, 0.1),
     "secret": (0.0, 0.0),
+    "concurrent_secrets": (0.0, 0.0),
+    "lost_metadata": (0.0, 0.0),
     "unmounted": (2.0, 4.0),
     "rolling": (0.0, 0.0),
     "join": (0.0, 0.0),

@@ -16,6 +16,7 @@ from tests.fault.nodes.files import Content, read_content
 from tests.fault.nodes.members import data_ids, moves
 from tests.fault.nodes.node import READY_TIMEOUT_S, FaultNode
 from tests.fault.workload.history import OK, History
+from tests.helpers.control_group import ControlGroup
 
 COUNTERS = {
     "write": ("req", "pointReq", "pointReqLocal", "pointReqRemote", "writeOk", "writeError", "writeTimeout"),
@@ -38,6 +39,35 @@ class FaultCluster:
         self._broken = broken
         self._environ = environ or {}
         self._library = build(work)
+        self._limit_bytes = 0
+        self._groups: dict[int, ControlGroup] = {}
+        self._reported_kills: dict[int, int] = {}
+
+    def limit_memory(self, limit_bytes: int) -> bool:
+        """Limit the memory of each node that is added from now on, and return whether the kernel enforces the limit.
+
+        If no cgroup can be created, the nodes receive the limit as ``[data] max-memory``.
+        """
+        try:
+            ControlGroup(limit_bytes).close()
+        except OSError:
+            self._environ = {**self._environ, "DSDB_DATA_MAX_MEMORY": str(limit_bytes)}
+            return False
+        self._limit_bytes = limit_bytes
+        return True
+
+    def record_oom_kills(self, history: History) -> None:
+        """Record the processes that the kernel has killed since the last call, including SQL workers."""
+        for number, group in self._groups.items():
+            kills = group.oom_kills()
+            if fresh := kills - self._reported_kills.get(number, 0):
+                history.add("oom", node=number, kills=fresh)
+            self._reported_kills[number] = kills
+
+    def remove_control_groups(self) -> None:
+        """Remove the cgroups, which would outlive the sandbox."""
+        while self._groups:
+            self._groups.popitem()[1].close()
 
     @property
     def clocks_can_be_set(self) -> bool:
@@ -75,6 +105,8 @@ class FaultCluster:
         disk.make()
         clock = Clock(root / "clock", self._library)
         node = FaultNode(number, root, self.network, disk, clock, broken=self._broken, environ={**self._environ})
+        if self._limit_bytes:
+            node.control_group = self._groups[number] = ControlGroup(self._limit_bytes)
         self.nodes.append(node)
         return node
 

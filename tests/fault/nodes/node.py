@@ -22,6 +22,7 @@ from dsdbd.system.durable_files import fsync_dir, write_atomic
 from tests.fault.machine.clock import Clock
 from tests.fault.machine.disk import Disk
 from tests.fault.machine.netns import Network, address
+from tests.helpers.control_group import ControlGroup
 
 HTTP_PORT, META_PORT, PGSQL_PORT = 8088, 8091, 9071
 READY_TIMEOUT_S = 180.0
@@ -84,6 +85,8 @@ class FaultNode:
     """Further variables of the daemon."""
     wanted: bool = False
     """Whether it should run: a daemon that does not run then has ended by itself."""
+    control_group: ControlGroup | None = None
+    """Limits the memory of the daemon and its workers."""
     lock: threading.RLock = field(default_factory=threading.RLock)
 
     @property
@@ -110,10 +113,11 @@ class FaultNode:
         write_atomic(self.secret, content, mode=0o600)
         fsync_dir(self.disk.mount_point)
 
-    def run_here(self, program: str, *arguments: str) -> tuple[bool, str]:
-        """Run an installed program on the node's machine; whether it succeeded, and what it printed."""
-        command = [*self.network.inside(self.number), str(Path(sys.executable).parent / program), *arguments]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    def run_dsdb(self, *arguments: str, timeout_s: float = 60.0) -> tuple[bool, str]:
+        """Run ``dsdb`` against this node on its own host. Return whether it succeeded, and its output."""
+        program = str(Path(sys.executable).parent / "dsdb")
+        command = [*self.network.inside(self.number), program, *arguments, "-host", f"{self.host}:{HTTP_PORT}"]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=timeout_s, check=False)
         return done.returncode == 0, done.stdout + done.stderr
 
     def reload(self) -> None:
@@ -130,7 +134,7 @@ class FaultNode:
     def alive(self) -> bool:
         return self.process is not None and self.process.poll() is None
 
-    def start(self, join: Sequence[str] = ()) -> None:
+    def start(self, join: Sequence[str] = (), arguments: Sequence[str] = ()) -> None:
         """Start the daemon without waiting for it; ``join``: hosts of members of its cluster."""
         with self.lock:
             config = self.root / "dsdb.conf"
@@ -139,7 +143,8 @@ class FaultNode:
             program = [str(Path(sys.executable).parent / "dsdbd")]
             if self.broken:
                 program = [sys.executable, "-m", "tests.fault.broken", self.broken]
-            command = [*self.network.inside(self.number), *program, "-config", str(config)]
+            limited = [] if self.control_group is None else self.control_group.prefix
+            command = [*limited, *self.network.inside(self.number), *program, "-config", str(config), *arguments]
             if join:
                 command += ["-join", ",".join(f"{host}:{META_PORT}" for host in join)]
             environ = {**os.environ, **self.clock.environ, **self.environ, "DSDB_CLUSTER_ZONE": self.zone}

@@ -1,0 +1,62 @@
+"""Runs changes of the cluster as faults, one at a time, concurrently with the other faults."""
+
+from __future__ import annotations
+
+import subprocess
+import threading
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from tests.fault.faults.lost_metadata import lose_metadata
+from tests.fault.faults.membership import drain, join, replace
+from tests.fault.faults.renewals import renew_concurrently, renew_secret
+
+if TYPE_CHECKING:
+    from tests.fault.faults.nemesis import Nemesis
+    from tests.fault.nodes.node import FaultNode
+
+_FAILURES = (OSError, RuntimeError, subprocess.TimeoutExpired)
+"""Errors of a membership change that was not completed; a TimeoutError is an OSError."""
+CHANGES: dict[str, Callable[[Nemesis, FaultNode], list[int]]] = {
+    "drain": drain,
+    "join": join,
+    "replace": replace,
+    "secret": renew_secret,
+    "concurrent_secrets": renew_concurrently,
+    "lost_metadata": lose_metadata,
+}
+
+
+class MembershipChanger:
+    """Runs one membership change at a time beside other faults; the history gets those that fail."""
+
+    def __init__(self, nemesis: Nemesis) -> None:
+        self._nemesis = nemesis
+        self._thread: threading.Thread | None = None
+
+    def begin(self, kind: str, pick: int) -> bool:
+        """Start a change; False while another one runs."""
+        if self._thread is not None and self._thread.is_alive():
+            return False
+        self._thread = threading.Thread(target=self._run, args=(kind, pick), daemon=True)
+        self._thread.start()
+        return True
+
+    def end(self) -> None:
+        """Wait until the last change is completed or has failed."""
+        if self._thread is not None:
+            self._thread.join()
+
+    def _run(self, kind: str, pick: int) -> None:
+        nemesis, begun_s = self._nemesis, time.monotonic()
+        nodes = tuple(nemesis.nodes)
+        touched: list[int] = []
+        try:
+            touched = CHANGES[kind](nemesis, nodes[pick % len(nodes)])
+        except _FAILURES as error:
+            nemesis.history.add("stuck", why=f"{kind}: {error}")
+        nemesis.count(kind)
+        ended_s = round(time.monotonic(), 3)
+        times = {"begun": round(begun_s, 3), "struck": round(begun_s, 3), "healed": ended_s, "ready_s": 0.0}
+        nemesis.history.add("fault", name=kind, nodes=touched, touched=touched, ready=True, **times)
