@@ -10,9 +10,9 @@ import pytest
 
 from dsdbd.errors import DiskFull
 from dsdbd.model.predicate import EVERY_SERIES
-from dsdbd.storage import Store, StoreSettings
+from dsdbd.storage import ShardKey, Store, StoreSettings
 from dsdbd.storage.blocks.tombstone import Tombstone
-from dsdbd.system.free_space import MIN_RESERVE_BYTES, Disks, reserve_of, warn_below
+from dsdbd.system.free_space import MIN_RESERVE_BYTES, Disks, reserve_of, space_of, warn_below
 from tests.storage.storage_model import KEY, eventually, put, scan
 
 if TYPE_CHECKING:
@@ -86,6 +86,24 @@ def test_rows_can_be_deleted_from_a_full_disk(disk: Path) -> None:
         eventually(has_room)
         assert store.log_problems() == []
         put(store, 60_000, [("b", 1, {"f": 1.0})])
+    finally:
+        store.close()
+
+
+@pytest.mark.root
+@pytest.mark.slow
+def test_live_rows_do_not_pin_the_wal_of_a_dropped_shard_on_a_full_disk(disk: Path) -> None:
+    store = Store(data_dir=disk / "data", wal_dir=disk / "wal", settings=StoreSettings(reserve_bytes=GB))
+    store.open(lambda text: None)
+    try:
+        put(store, 1, [("a", 1, {"f": 1.0})], ShardKey("live", "p", 2))
+        for number in range(10):
+            put(store, 2, [("a", number, {"s": random.randbytes(900_000).hex()})])
+        # Another program leaves only what the Raft log's ballast file frees.
+        (disk / "filler").write_bytes(bytes(space_of(disk).free - (4 << 20)))
+        store.flush(2)
+        assert store.retain(lambda key: key != KEY) == 1
+        eventually(lambda: space_of(disk).free > MIN_RESERVE_BYTES)
     finally:
         store.close()
 

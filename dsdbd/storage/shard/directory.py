@@ -13,6 +13,7 @@ import msgspec
 
 from dsdbd.decoding import decode_json
 from dsdbd.errors import CorruptData
+from dsdbd.limits import MIN_RAFT_FREE_BYTES
 from dsdbd.model.columns import Int64s
 from dsdbd.model.scan import SeriesSet
 from dsdbd.storage.bad_sectors import is_unreadable
@@ -41,6 +42,8 @@ SHARD_INFO_FILE = "shard.json"
 SHARED_DIR = escape_name("")
 """Directory of the shared segments: no measurement has an empty name. In lists of files that name stands for them."""
 TOMBSTONES_FILE = "tombstones.json"
+_SMALL_FILE_FACTOR = 8
+"""A new segment counts as small if the disk has room for this many more of its size."""
 
 
 class ShardInfo(msgspec.Struct):
@@ -287,9 +290,13 @@ class ShardDirectory:
             return self.open_shared(path, low, high)
 
     def _check_space(self, path: Path) -> None:
-        """Raise OSError where a new file leaves too little: the log still has its rows, and deletions need the rest."""
+        """Raise OSError if a new file leaves too little space: the WAL still has its rows, and deletes need the rest.
+
+        A small file may use more of the reserve. Its rows would otherwise pin WAL files that are full of dropped rows.
+        """
         space = space_of(path)
-        if space.free < reserve_of(space.total, self._resources.settings.reserve_bytes) // 2:
+        needed = reserve_of(space.total, self._resources.settings.reserve_bytes) // 2
+        if space.free < min(needed, 2 * MIN_RAFT_FREE_BYTES + _SMALL_FILE_FACTOR * path.stat().st_size):
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), str(path))
 
     def open_numbered(self, path: Path, runs: Int64s) -> Segment:

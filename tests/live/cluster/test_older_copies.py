@@ -213,5 +213,6 @@ def test_shards_whose_ids_older_metadata_has_reused_are_set_aside(cluster: Clust
     assert node.stop() == 0
     node.arguments = flag
     node.start()
-    assert f"sudo dsdb import {node.root}/data/.set-aside/" in warning(node, "lost")
-    assert rows_set_aside(node, "d") == 3
+    done = dsdb(node, warning(node, "lost").partition("'sudo ")[2].partition("'")[0])
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert (count(node), count(node, "other")) == (3, None)
