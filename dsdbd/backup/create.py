@@ -72,6 +72,7 @@ class Backup:
         self._rate = RateLimiter(options.rate_bytes)
         self._copied_files = 0
         self._copied_bytes = 0
+        self._has_made_room = False
 
     def run(self) -> None:
         """Make the backup. Raises ShellError, CorruptData, OSError; a failed backup leaves the directory as it was.
@@ -132,6 +133,7 @@ class Backup:
         if not removal.removed:
             return f"{_names(removal.in_use)} cannot be removed during a restore or verification: retry afterwards"
         self._report(f"{self._directory.files.place} is full: removed {_names(removal.removed)} early, and retrying")
+        self._has_made_room = True
         return ""
 
     def _first_damage(self, number: int) -> str:
@@ -171,7 +173,8 @@ class Backup:
             copied = "what was copied is removed"
         except (OSError, ShellError):
             copied = "the next one removes what was copied"
-        self._report(f"no backup was made: {copied}, earlier backups are as they were")
+        earlier = "the remaining" if self._has_made_room else "earlier"
+        self._report(f"no backup was made: {copied}, {earlier} backups are as they were")
 
     def _contents(self, parameters: dict[str, object]) -> Contents:
         """The cluster's metadata and its shards. Raises as BackupClient does."""

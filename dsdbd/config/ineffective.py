@@ -40,7 +40,7 @@ class _Unused(NamedTuple):
     section: str
     keys: str
     reason: str
-    index: int | None = None
+    entry: int | None = None
     is_local: bool = False
     """The reason concerns only this node, so it says nothing about a setting that the cluster file gives all nodes."""
 
@@ -53,7 +53,7 @@ def ineffective_settings(config: Config, given: Mapping[KeyPath, GivenValue]) ->
             continue
         settings = SECTIONS[unused.section].settings
         for key in [key for key in settings if key != "enabled"] if unused.keys == _ALL else unused.keys.split():
-            key_path = (unused.section, unused.index, key)
+            key_path = (unused.section, unused.entry, key)
             found = given.get(key_path)
             if found is None or key_path in reported or _is_default(key_path, found):
                 continue

@@ -89,7 +89,8 @@ def redact(text: str) -> str:
     # Many clients send the parameter with every request, and usually no other secret.
     if text.isascii() and not _CLUES.search(_LOGIN.sub("", text).lower()):
         return _LOGIN.sub(rf"\1{REDACTED}", text)
-    parts, done = [], -1
+    parts: list[str] = []
+    done = -1
     for start, end in sorted(_secrets_in_any_encoding(text, _MAX_DECODINGS)):
         if start > done:
             parts += text[max(done, 0) : start], REDACTED
