@@ -18,9 +18,10 @@ from dsdbd.errors import CorruptData, DSDBError, ShardUnavailable
 from dsdbd.model.encoding.batch_codec import decode_batch
 from dsdbd.storage import RecordKind, Replica, Shard, StoreSettings
 from dsdbd.storage.blocks.tombstone import decode_tombstone_file, decode_tombstones
+from dsdbd.storage.problems import CORRUPT_DIR
 from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.segment.file_name import parse_segment_name
-from dsdbd.storage.shard.directory import CORRUPT_DIR, TOMBSTONES_FILE, ShardResources
+from dsdbd.storage.shard.directory import TOMBSTONES_FILE, ShardResources
 from dsdbd.storage.wal.checkpoint import load_checkpoint
 from dsdbd.system.durable_files import TEMPORARY_SUFFIX
 

@@ -9,9 +9,10 @@ from array import array
 from typing import TYPE_CHECKING
 
 from dsdbd.storage.bad_sectors import read_around_bad_sectors
+from dsdbd.storage.problems import CORRUPT_DIR
 from dsdbd.storage.wal.checkpoint import LOG_ID_FILE
 from dsdbd.storage.wal.format import Damage, RecordKind, read_record, read_records
-from dsdbd.storage.wal.log import CORRUPT_DIR, log_files
+from dsdbd.storage.wal.log import log_files
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
