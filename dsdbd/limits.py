@@ -208,8 +208,8 @@ SLICE_ROWS = 131_072
 refuses a slice of more than twice as many, and the coordinator requests a shorter one."""
 SLICE_VALUES = 2 << 20
 """Values of one slice of an answer; it has fewer rows where there are many columns."""
-MAX_SLICE_TEXT_BYTES = 64 << 20
-"""Strings that a node holds for one slice; above it, the coordinator requests a shorter one."""
+MAX_SLICE_BYTES = 64 << 20
+"""Size of one slice of a result, or less under a small memory budget. A larger slice is read again in parts."""
 MAX_SLICE_GROUPS = 1_024
 """Groups of GROUP BY tags that one request of a slice names: each is a term of a predicate."""
 MIN_CURVE_POINTS = 4

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from dsdbd.errors import DSDBError, StartError, UsageError
-from dsdbd.startup import command_line
+from dsdbd.startup import allocators, command_line
 from dsdbd.startup.imports import quick_imports
 from dsdbd.system import service_manager
 from dsdbd.system.config_discovery import bucket_variables
@@ -65,6 +65,7 @@ def _obey(words: Sequence[str]) -> int:
                     from dsdbd.startup import recover
                 return recover.run(invocation, os.environ)
             case command_line.Command.RUN:
+                allocators.configure(invocation)
                 with quick_imports():
                     from dsdbd import node
                 return node.run(invocation)

@@ -73,6 +73,7 @@ class LocalNode(msgspec.Struct, dict=True):
         self._started_s = time.monotonic()
         self._saving_identity = asyncio.Lock()
         self.memory = MemoryBudget(self.config.data.max_memory_bytes)
+        self.health.register_warnings("memory", self.memory.problems)
         self.shards = ShardMap(self.metadata, lambda: self.data_id)
         self.metadata.on_change(lambda state: self.peers.security.follow(state.feature_level))
 

@@ -70,7 +70,7 @@ class Applications:
         self._write_batcher = WriteBatcher(node, services.writer, self._write)
         self._query = QueryHandler(services, self.auth, catch_up)
         self._sql = SqlHandler(services, sql, self.auth, catch_up)
-        self._remote_write = RemoteWriteHandler(self._write, self._max_body_bytes, node.memory)
+        self._remote_write = RemoteWriteHandler(self._write, self._write.max_body_bytes, node.memory)
         self._remote_read = RemoteReadHandler(services, self.auth, catch_up)
         self._small_queries = SmallQueries(services, self.auth, catch_up)
         self._v2 = V2Routes(services, self.auth, catch_up)
@@ -80,9 +80,6 @@ class Applications:
         self._loss_admin = LossAdmin(services.node, self.auth)
         self._backup = BackupRoutes(services, self.auth)
         self._debug = DebugPages(services, self.auth, self._stats)
-
-    def _max_body_bytes(self) -> int:
-        return self._node.config.http.max_body_size_bytes
 
     def _realm(self) -> str:
         return header_text(self._node.config.http.realm.replace('"', "'"))
@@ -100,7 +97,7 @@ class Applications:
             self._small_queries,
             self._stats,
             self._remote_write.packed,
-            limit_bytes=self._max_body_bytes,
+            limit_bytes=self._write.max_body_bytes,
             log_enabled=self._node.config.http.log_enabled,
             requires_tls=requires_tls,
         )
@@ -139,7 +136,7 @@ class Applications:
         log: Any = access_log(self._stats, self.signatures.check_head, enabled=config.log_enabled, tracing=False)
         app = web.Application(middlewares=[log, answer_errors], client_max_size=config.max_body_size_bytes)
         app.on_response_prepare.append(add_common_headers)
-        app.router.add_post("/api/put", PutHandler(self._write, destination, self._max_body_bytes))
+        app.router.add_post("/api/put", PutHandler(self._write, destination, self._write.max_body_bytes))
         return app
 
     def _routes(self, services: set[Service]) -> list[web.RouteDef]:

@@ -6,6 +6,7 @@ import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, NamedTuple
 
+from dsdbd.coordinator.writes.backpressure import wait_for_memory
 from dsdbd.coordinator.writes.consistency import timeout_message
 from dsdbd.errors import OutcomeUnknown
 from dsdbd.meta.commands import CreateDatabase
@@ -83,6 +84,8 @@ class Intake:
 
         The same thread appends the points to the queue of the log, where no other node has to do with them.
         """
+        if size_bytes > inline_bytes:
+            await wait_for_memory(self._node)
         now_ns = self._node.clock.now_ns()
         version = self._writer.version()
 

@@ -25,6 +25,7 @@ from dsdbd.pgsql.session_settings import SessionSettings
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState, pgsql_error
 from dsdbd.pgsql.statement_runner import IDLE, StatementRunner
 from dsdbd.system.listening import IPV6_ERRORS, bind_error, listen, resolve
+from dsdbd.system.memory_budget import Share
 
 if TYPE_CHECKING:
     import ssl
@@ -67,7 +68,8 @@ class PgsqlListener:
         self._sessions: dict[int, tuple[int, Session]] = {}
         """By the number that the client has, with its key: both are secret."""
         self._max_sessions = min(MAX_SQL_CONNECTIONS, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // _PART_OF_FILES)
-        self._row_memory = RowMemory(MAX_SQL_ROWS_HELD)
+        self._row_memory = RowMemory(min(MAX_SQL_ROWS_HELD, node.memory.limit_bytes(Share.QUERIES, 0.5)))
+        node.memory.track(Share.QUERIES, lambda: self._row_memory.total_bytes)
         self._is_stopping = False
         self._counters = dict.fromkeys(_COUNTERS, 0)
         node.statistics.register("pgsql", self._counters)

@@ -26,15 +26,15 @@ class RowMemory:
 
     def __init__(self, limit_bytes: int) -> None:
         self._limit_bytes = limit_bytes
-        self._total_bytes = 0
+        self.total_bytes = 0
         self._sessions: dict[object, dict[RowStream, int]] = {}
 
     def reserve(self, session: object, stream: RowStream, size_bytes: int) -> None:
         """Account for more rows of a stream. Raises Overloaded if its own session uses the most memory."""
         streams = self._sessions.setdefault(session, {})
         streams[stream] = streams.get(stream, 0) + size_bytes
-        self._total_bytes += size_bytes
-        while self._total_bytes > self._limit_bytes:
+        self.total_bytes += size_bytes
+        while self.total_bytes > self._limit_bytes:
             error = Overloaded(
                 f"the rows of open cursors exceed this node's limit of {self._limit_bytes >> 20} MB, and this session "
                 "uses the most: close a cursor, or read its rows before you run another statement"
@@ -47,7 +47,7 @@ class RowMemory:
     def release(self, session: object, stream: RowStream) -> None:
         """Release all memory of a stream."""
         streams = self._sessions.get(session, {})
-        self._total_bytes -= streams.pop(stream, 0)
+        self.total_bytes -= streams.pop(stream, 0)
         if not streams:
             self._sessions.pop(session, None)
 

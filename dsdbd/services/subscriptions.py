@@ -16,6 +16,7 @@ import structlog
 from dsdbd import limits
 from dsdbd.meta.state import SubscriptionMode
 from dsdbd.services.delivery_queue import AcceptedWrite, DeliveryQueue, datagrams, request_bodies
+from dsdbd.system.memory_budget import Share
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
@@ -93,6 +94,7 @@ class Subscriptions:
 
     def __init__(self, node: LocalNode) -> None:
         self._settings = node.config.subscriber
+        self._queue_bytes = min(limits.MAX_SUBSCRIPTION_BYTES_HELD, node.memory.limit_bytes(Share.REQUESTS, 0.5))
         self._loop = asyncio.get_running_loop()
         self._threads = ThreadPoolExecutor(_THREADS, thread_name_prefix="dsdb-subscriber")
         self._session: aiohttp.ClientSession | None = None
@@ -157,7 +159,7 @@ class Subscriptions:
         return [_Route(destinations, self._new_queue())]
 
     def _new_queue(self) -> DeliveryQueue:
-        return DeliveryQueue(self._settings.write_buffer_size, limits.MAX_SUBSCRIPTION_BYTES_HELD)
+        return DeliveryQueue(self._settings.write_buffer_size, self._queue_bytes)
 
     def _enqueue(self, database: str, policy: str, points: Sequence[Points]) -> None:
         write = AcceptedWrite(points)

@@ -43,7 +43,7 @@ class SqlEngine:
         self._reader = services.reader
         self._queries = services.queries
         self._system = SystemTables(services)
-        self._pool = WorkerPool(lambda: node.config)
+        self._pool = WorkerPool(lambda: node.config, node.memory)
         self._spools: weakref.WeakSet[Spool] = weakref.WeakSet()
         threads = node.config.sql.max_concurrent_queries * _THREADS_PER_SLOT
         self._threads = ThreadPoolExecutor(threads, thread_name_prefix="dsdb-sql")

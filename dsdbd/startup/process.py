@@ -21,7 +21,6 @@ from dsdbd.system import directories, service_manager
 from dsdbd.system.accounts import become_owner
 from dsdbd.system.config_discovery import Service, find_service
 from dsdbd.system.logs import set_level, set_up_logging
-from dsdbd.system.memory import keep_freed_memory
 from dsdbd.system.service_settings import FILE_VARIABLE, lost_settings
 from dsdbd.version import VERSION
 
@@ -51,7 +50,6 @@ def read_config(invocation: Invocation) -> Config:
 
 
 def _run(invocation: Invocation, serve: Serve) -> None:
-    keep_freed_memory()
     set_up_logging(os.environ)
     config = read_config(invocation)
     set_level(config.logging.level)

@@ -59,6 +59,7 @@ async def open_store(services: Services) -> None:
     def damaged(shard_id: int) -> None:
         loop.call_soon_threadsafe(repair.on_damage, shard_id)
 
+    log.info("memory budget", bytes=node.memory.total_bytes, source=node.memory.source)
     settings = StoreSettings(
         head_max_bytes=config.data.cache_snapshot_memory_size_bytes,
         head_total_bytes=config.data.cache_max_memory_size_bytes // 2,
@@ -67,7 +68,7 @@ async def open_store(services: Services) -> None:
         full_merge_age_s=config.data.compact_full_write_cold_duration_s,
         merge_files=config.data.compact_min_file_count,
         merge_bytes_per_s=config.data.compact_throughput_bytes,
-        read_cache_bytes=min(config.data.read_cache_size_bytes, node.memory.limit_bytes(Share.CACHES, 0.6)),
+        read_cache_bytes=config.data.read_cache_size_bytes,
         reserve_bytes=config.data.reserve_bytes,
         series_bytes=node.memory.limit_bytes(Share.SERIES),
         key_cache_bytes=node.memory.limit_bytes(Share.CACHES, _KEY_CACHE_FRACTION),
@@ -75,7 +76,7 @@ async def open_store(services: Services) -> None:
     store = Store(
         data_dir=config.data.dir,
         wal_dir=config.data.wal_dir,
-        settings=settings,
+        settings=settings.within(node.memory),
         on_fatal=fatal,
         on_problem=lambda problem: log.warning("storage problem", problem=problem),
         on_damaged=damaged,

@@ -31,6 +31,7 @@ _START = (-1, -1)
 """A position before all records."""
 _PREFETCHED_RECORDS = 16
 """Decoded records that may wait for their insertion."""
+_LARGE_RECORD_BYTES = 8 << 20
 _FEW_KEYS = 64
 """Up to so many keys are looked up one by one: that is quicker than a digest of their bytes."""
 
@@ -56,6 +57,7 @@ def replay_log(
     shard_for: Callable[[ShardKey], Shard],
     *,
     wait_for_memory: Callable[[], None],
+    memory_bytes: int,
     report: Callable[[str], None],
     progress: Callable[[str], None],
 ) -> Replayed:
@@ -64,7 +66,8 @@ def replay_log(
     Records before a shard's checkpoint are in its segments already. Rows before the last DROP record of a shard must
     not even reach a segment, because the shard may have newer segments; so the DROP records are found first. A second
     thread reads, checks and decodes ahead. ``wait_for_memory`` is called often and returns when memory may take more.
-    ``report`` gets a sentence about each problem. Raises OSError where a file cannot be read at all.
+    ``memory_bytes`` sizes the read-ahead and the cache of series keys. ``report`` gets a sentence about each problem.
+    Raises OSError where a file cannot be read at all.
     """
     starts = _ReplayStarts(last_drops(wal_dir), shard_for)
     begins: dict[int, int] = {}
@@ -73,9 +76,10 @@ def replay_log(
         begins[sequence] = total_bytes
         total_bytes += path.stat().st_size
     rows = 0
-    known_keys = KnownKeys()
+    known_keys = KnownKeys(memory_bytes // 2)
     reported_s = checked_s = time.monotonic()
-    with _Prefetch(_decoded_records(wal_dir, starts, known_keys, report)) as records:
+    prefetched = min(max(memory_bytes // _LARGE_RECORD_BYTES, 1), _PREFETCHED_RECORDS)
+    with _Prefetch(_decoded_records(wal_dir, starts, known_keys, report), prefetched) as records:
         for record in records:
             rows += _apply(record, shard_for, report)
             now_s = time.monotonic()
@@ -176,9 +180,9 @@ def _apply(
 class _Prefetch:
     """Runs an iterator in a thread of its own, a few records ahead; to be used in ``with`` and iterated once."""
 
-    def __init__(self, records: Iterator[_DecodedRecord]) -> None:
+    def __init__(self, records: Iterator[_DecodedRecord], count: int) -> None:
         self._records = records
-        self._ready: queue.Queue[_DecodedRecord | BaseException | None] = queue.Queue(_PREFETCHED_RECORDS)
+        self._ready: queue.Queue[_DecodedRecord | BaseException | None] = queue.Queue(count)
         self._stopped = threading.Event()
         self._thread = threading.Thread(target=self._run, name="dsdb-replay", daemon=True)
 

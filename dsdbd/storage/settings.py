@@ -3,6 +3,27 @@
 from __future__ import annotations
 
 import msgspec
+from msgspec.structs import replace
+
+from dsdbd.system.memory_budget import MemoryBudget, Share
+
+_BUDGET_PARTS = {
+    "head_hard_bytes": (Share.ROWS, 1),
+    "head_total_bytes": (Share.ROWS, 1 / 2),
+    # A flush copies the rows about twice, and a compaction holds about four copies of its row groups.
+    "head_max_bytes": (Share.COMPACTION, 1 / 3),
+    "merge_memory_bytes": (Share.COMPACTION, 1 / 4),
+    "row_group_bytes": (Share.COMPACTION, 1 / 32),
+    # The footer of a segment, which readers hold in memory, grows with the number of its row groups.
+    "merge_max_bytes": (Share.COMPACTION, 8),
+    "wal_segment_bytes": (Share.COMPACTION, 1 / 2),
+    # The rest of this share is for the caches of the inputs.
+    "read_cache_bytes": (Share.CACHES, 0.45),
+    "value_cache_bytes": (Share.CACHES, 0.15),
+    "measurement_cache_bytes": (Share.CACHES, 0.1),
+    # Each of up to eight query threads holds a few pieces.
+    "piece_bytes": (Share.QUERIES, 1 / 24),
+}
 
 
 class ShardKey(msgspec.Struct, frozen=True):
@@ -33,6 +54,10 @@ class StoreSettings(msgspec.Struct, frozen=True):
     ``read_cache_bytes``: decoded columns of segments kept in memory, of all shards together.
     ``series_bytes``: memory of the series index; see ``SeriesMemory``.
     ``key_cache_bytes``: series keys whose numbers are cached, because they are written often.
+    ``value_cache_bytes``, ``measurement_cache_bytes``: sizes of the ValueCache and the MeasurementCache. The default
+    ValueCache holds about seven million values; a household collects three million in ten years.
+    ``piece_bytes``: decoded rows that a scan reads from a segment at a time.
+    ``row_group_bytes``: decoded numbers, and decoded strings, of a new row group. A single row may exceed it.
     """
 
     head_max_bytes: int = 64 << 20
@@ -52,3 +77,12 @@ class StoreSettings(msgspec.Struct, frozen=True):
     read_cache_bytes: int = 256 << 20
     series_bytes: int = 1 << 30
     key_cache_bytes: int = 128 << 20
+    value_cache_bytes: int = 128 << 20
+    measurement_cache_bytes: int = 64 << 20
+    piece_bytes: int = 64 << 20
+    row_group_bytes: int = 32 << 20
+
+    def within(self, budget: MemoryBudget) -> StoreSettings:
+        """Return these settings with each size reduced to its part of a memory budget."""
+        limits = {name: budget.limit_bytes(share, fraction) for name, (share, fraction) in _BUDGET_PARTS.items()}
+        return replace(self, **{name: min(getattr(self, name), limit) for name, limit in limits.items()})

@@ -40,7 +40,7 @@ from dsdbd.storage.wal.log import LogWriter, is_disk_full, log_files, remove_bef
 from dsdbd.system import durable_files
 from dsdbd.system.free_space import Disks
 from dsdbd.system.memory import return_freed_memory
-from dsdbd.system.memory_budget import MemoryBudget
+from dsdbd.system.memory_budget import MemoryBudget, Share
 
 ASIDE_DIR = ".set-aside"
 """The directory for shards that were set aside, next to the databases. No database has a directory of this name."""
@@ -90,11 +90,11 @@ class Store:
         self._memory = memory or MemoryBudget()
         self._on_problem = on_problem
         self._disks = disks or Disks({"data": data_dir, "wal": wal_dir}, settings.reserve_bytes)
-        self._cache = ColumnCache(settings.read_cache_bytes)
+        self._cache = ColumnCache(settings.read_cache_bytes, piece_bytes=settings.piece_bytes)
         self.shard_lookups: dict[Any, Any] = {}
         self._lock = threading.Lock()
         self._shards: dict[int, Shard] = {}
-        self.measurement_cache = MeasurementCache()
+        self.measurement_cache = MeasurementCache(settings)
         self._problems = Problems(_MAX_PROBLEMS)
         self.index = StoreIndex(settings, self.shards, self.shard, self._move, self.measurement_cache)
         self._resources = ShardResources(
@@ -135,6 +135,7 @@ class Store:
         Raises StorageFull when the directories cannot be created for lack of space, StorageFailed when the disk cannot
         be read. Damaged files are quarantined and named in problems().
         """
+        self._join_memory_budget()
         try:
             durable_files.make_dirs(self._data_dir)
             durable_files.make_dirs(self._wal_dir)
@@ -148,6 +149,7 @@ class Store:
                 self._wal_dir,
                 self._shard_for,
                 wait_for_memory=self._wait_for_memory,
+                memory_bytes=self._settings.head_hard_bytes // 4,
                 report=self._report,
                 progress=progress,
             )
@@ -171,6 +173,15 @@ class Store:
             self._trim_wanted = True
             self._flusher.wake()
 
+    def _join_memory_budget(self) -> None:
+        memory = self._memory
+        memory.track(Share.ROWS, lambda: self._flusher.head_bytes + self._commits.queue_bytes)
+        memory.track(Share.COMPACTION, lambda: self._flusher.working_bytes + self._compactor.working_bytes)
+        memory.on_pressure(self._flusher.flush_early)
+        for cache in (self._cache, self.measurement_cache, self.measurement_cache.values):
+            memory.track(Share.CACHES, cache.size_bytes)
+            memory.on_pressure(cache.shrink)
+
     def _find_shards(self) -> None:
         found = list(find_shards(self._data_dir, self._directory, self._report))
         newest = max((number for number, _ in log_files(self._wal_dir)), default=0)
@@ -186,9 +197,8 @@ class Store:
     def _wait_for_memory(self) -> None:
         """Wait until the flusher has caught up; where it fails, the rows stay in memory and in the log."""
         self._flusher.measure()
-        while self._flusher.head_bytes > self._settings.head_hard_bytes and not self._flusher.failures:
+        while self.is_catching_up():
             time.sleep(_MEMORY_PAUSE_S)
-            self._flusher.measure()
 
     def close(self, flush_s: float = 0.0) -> None:
         """Finish the queued writes and stop the threads; rows in memory stay in the log and are replayed at next open.
@@ -223,11 +233,27 @@ class Store:
 
     # --- writes
 
-    def submit(self, key: ShardKey, batch: Batch, encoded: bytes | None = None) -> Future[None]:
+    def has_room(self) -> bool:
+        """Return whether the rows in memory leave room for another write."""
+        if self._flusher.head_bytes + self._commits.queue_bytes <= self._settings.head_hard_bytes:
+            return True
+        self._flusher.measure_if_old()
+        return self._flusher.head_bytes + self._commits.queue_bytes <= self._settings.head_hard_bytes
+
+    def is_catching_up(self) -> bool:
+        """Return whether a write should wait, because there is no room now but flushes are making room."""
+        return not self.has_room() and not self._flusher.failures
+
+    def submit(
+        self, key: ShardKey, batch: Batch, encoded: bytes | None = None, *, is_admitted: bool = False
+    ) -> Future[None]:
         """Queue a batch for a shard, which is created when it does not exist; ``encoded``: the batch's bytes, if known.
 
         The future is done when the batch is on stable storage and visible to scans. It fails with DiskFull,
         FieldTypeConflict (nothing was stored) or OutcomeUnknown. Raises Overloaded, ShardUnavailable at once.
+
+        A caller that has checked ``has_room`` passes ``is_admitted``, so that a write to several shards is not rejected
+        because of its own earlier batches.
         """
         payload = encode_batch(batch) if encoded is None else encoded
         shard = self._shard_for(key)
@@ -235,7 +261,7 @@ class Store:
             # The WAL thread loads a shard that was unloaded, because the caller can be the event loop.
             _load(shard)
         pending = PendingRecord(Record(RecordKind.WRITE, key, payload), batch)
-        if not self._commits.submit(pending, self._flusher.head_bytes):
+        if not self._commits.submit(pending, 0 if is_admitted else self._flusher.head_bytes):
             self._counts["overloaded"] += 1
             reason = next(iter(self._failures()), "the disk does not keep up with the writes")
             raise Overloaded(f"storage holds as many unwritten points as it may: {reason}; retry later")
@@ -438,6 +464,7 @@ class Store:
         if time.monotonic() - self._memory_returned_s > _RETURN_MEMORY_S:
             self._memory_returned_s = time.monotonic()
             return_freed_memory()
+        self._memory.is_exhausted()  # releases memory even if no request asks for any
         try:
             if shards or self._trim_wanted:
                 self._trim_wanted = False

@@ -6,21 +6,32 @@ import ctypes
 import os
 from pathlib import Path
 
-_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
+_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8
 """Parameters of ``mallopt`` in the C library."""
-_KEPT_BYTES = 64 << 20
-_LARGE_BYTES = 8 << 20
+_MAX_RETAINED_BYTES = 64 << 20
+_RETAINED_DIVISOR = 32
+_MAX_ARENAS = 4
 
 
-def keep_freed_memory() -> None:
-    """Have the C library keep some megabytes that were freed.
+def keep_freed_memory(budget_bytes: int) -> None:
+    """Make the C library retain some freed memory, in proportion to the memory budget.
 
-    Each write body and its columns need a few. The kernel would take them back, and clear every page for the next body.
+    Each write needs a few megabytes. The kernel would take them back, and clear every page again for the next write.
     """
+    retained_bytes = min(budget_bytes // _RETAINED_DIVISOR, _MAX_RETAINED_BYTES)
+    _set_allocator_option(_M_TRIM_THRESHOLD, retained_bytes)
+    _set_allocator_option(_M_MMAP_THRESHOLD, retained_bytes // 8)
+
+
+def limit_arenas(cpus: int) -> None:
+    """Make threads share a few heaps, so that they reuse each other's freed memory."""
+    _set_allocator_option(_M_ARENA_MAX, min(cpus, _MAX_ARENAS))
+
+
+def _set_allocator_option(option: int, value: int) -> None:
     change = getattr(ctypes.CDLL(None), "mallopt", None)  # some C libraries have none
     if change is not None:
-        change(_M_TRIM_THRESHOLD, _KEPT_BYTES)
-        change(_M_MMAP_THRESHOLD, _LARGE_BYTES)
+        change(option, value)
 
 
 def return_freed_memory() -> None:

@@ -8,6 +8,7 @@ exhausted, and new work has to wait or is rejected.
 from __future__ import annotations
 
 import enum
+import math
 import os
 import threading
 import time
@@ -51,7 +52,8 @@ PROGRAM_BYTES = 96 << 20
 _RELEASE_PERCENT, _EXHAUSTED_PERCENT = 65, 80
 """The remainder is for work that is already running, for program code, and for the page cache."""
 _MEASUREMENT_AGE_S = 0.005
-_RELEASE_INTERVAL_S = 0.25
+_RELEASE_INTERVAL_S = 0.1
+_WARNING_S = 5.0
 
 
 def available_memory() -> tuple[int, str]:
@@ -79,11 +81,12 @@ class MemoryBudget:
         if 0 < configured_bytes <= self.total_bytes:
             self.total_bytes, self.source = configured_bytes, "[data] max-memory"
         self.releases = self.rejections = 0
+        self._rejected_s = -math.inf
         self._meters: dict[Share, list[Callable[[], int]]] = {share: [] for share in Share}
         self._releasers: list[Callable[[], None]] = []
         self._releasing = threading.Lock()
-        self._is_exhausted = False
-        self._measured_s = self._released_s = -_RELEASE_INTERVAL_S
+        self._used_bytes = 0
+        self._measured_s = self._released_s = -math.inf
 
     def limit_bytes(self, share: Share, fraction: float = 1.0) -> int:
         """Return the size of a share, or of a fraction of it."""
@@ -105,39 +108,45 @@ class MemoryBudget:
         """Return the memory of the daemon and its SQL workers that the kernel cannot reclaim."""
         return private_memory_bytes(os.getpid()) + self.used_bytes(Share.SQL)
 
-    @property
-    def threshold_bytes(self) -> int:
-        """The measured memory above which the budget is exhausted."""
-        return self.total_bytes * _EXHAUSTED_PERCENT // 100
+    def has_room(self, size_bytes: int) -> bool:
+        """Return whether more memory may be allocated, after releasing memory if it is short. Hold no lock."""
+        now_s = time.monotonic()
+        if now_s - self._measured_s > _MEASUREMENT_AGE_S:
+            self._measured_s, self._used_bytes = now_s, self.measured_bytes()
+        release_above_bytes = self.total_bytes * _RELEASE_PERCENT // 100 - size_bytes
+        if self._used_bytes > release_above_bytes:
+            with self._releasing:
+                if time.monotonic() - self._released_s > _RELEASE_INTERVAL_S:
+                    self._release(release_above_bytes)
+        return self._used_bytes + size_bytes <= self.total_bytes * _EXHAUSTED_PERCENT // 100
 
     def is_exhausted(self) -> bool:
-        """Release memory if it is short, and return whether that was not enough. The caller must hold no lock."""
-        now_s = time.monotonic()
-        if now_s - self._measured_s > _MEASUREMENT_AGE_S and self._releasing.acquire(blocking=False):
-            try:
-                self._measured_s = now_s
-                used_bytes = self.measured_bytes()
-                is_short = used_bytes > self.total_bytes * _RELEASE_PERCENT // 100
-                if is_short and now_s - self._released_s > _RELEASE_INTERVAL_S:
-                    self._release()
-                    used_bytes = self.measured_bytes()
-                self._is_exhausted = used_bytes > self.threshold_bytes
-            finally:
-                self._releasing.release()
-        return self._is_exhausted
+        """Return whether new work has to wait for memory; see ``has_room``."""
+        return not self.has_room(0)
 
-    def _release(self) -> None:
+    def _release(self, goal_bytes: int) -> None:
         return_freed_memory()
-        if self.measured_bytes() > self.total_bytes * _RELEASE_PERCENT // 100:
+        if self.measured_bytes() > goal_bytes:
             self.releases += 1
             for release in self._releasers:
                 release()
             return_freed_memory()
-        self._released_s = time.monotonic()
+        self._used_bytes = self.measured_bytes()
+        self._measured_s = self._released_s = time.monotonic()
+
+    def problems(self) -> list[str]:
+        """Return the warnings for the health check."""
+        budget = f"the memory budget of {self.total_bytes >> 20} MiB ({self.source})"
+        if self.total_bytes < MIN_MEMORY_BYTES:
+            return [f"{budget} is below the minimum of {MIN_MEMORY_BYTES >> 20} MiB; give the node more memory"]
+        if time.monotonic() - self._rejected_s < _WARNING_S:
+            return [f"requests are being rejected because {budget} is exhausted; reduce the load or add memory"]
+        return []
 
     def rejection(self, what: str) -> Overloaded:
         """Count a rejection, and return its error. ``what`` says what happened to the request."""
         self.rejections += 1
+        self._rejected_s = time.monotonic()
         return Overloaded(
             f"{what}: this node uses {self.measured_bytes() >> 20} MiB of its memory budget of "
             f"{self.total_bytes >> 20} MiB ({self.source}); retry later, and if this persists, send fewer requests "

@@ -113,6 +113,8 @@ class Daemon:
     settings: Mapping[str, Sequence[str]] = field(default_factory=dict)
     environ: Mapping[str, str] = field(default_factory=dict)
     arguments: Sequence[str] = ()
+    prefix: Sequence[str] = ()
+    """A command that runs the installed program, such as ``ControlGroup.prefix``."""
     installed: bool = field(default_factory=lambda: "PYTEST_VERSION" not in os.environ)
     monitored: bool = field(default_factory=lambda: "PYTEST_VERSION" not in os.environ)
     process: subprocess.Popen[bytes] | ForkedProcess | None = None
@@ -176,7 +178,9 @@ class Daemon:
             arguments += ["-join", ",".join(self.join)]
         environ = {key: value for key, value in os.environ.items() if not key.startswith(("DSDB_", "INFLUXDB_"))}
         with self.log_path.open("ab") as log:
-            self.process = start_dsdbd(arguments, {**environ, **self.environ}, log, installed=self.installed)
+            self.process = start_dsdbd(
+                arguments, {**environ, **self.environ}, log, installed=self.installed, prefix=self.prefix
+            )
         if wait:
             self.wait_ready()
         return self

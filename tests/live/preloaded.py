@@ -126,12 +126,17 @@ _turns = itertools.count()
 
 
 def start_dsdbd(
-    arguments: Sequence[str], environ: Mapping[str, str], output: BinaryIO, *, installed: bool = False
+    arguments: Sequence[str],
+    environ: Mapping[str, str],
+    output: BinaryIO,
+    *,
+    installed: bool = False,
+    prefix: Sequence[str] = (),
 ) -> subprocess.Popen[bytes] | ForkedProcess:
     """Start a daemon without standard input, whose output goes to ``output``; ``installed``: never fork."""
-    command = [str(DSDBD), *arguments]
+    command = [*prefix, str(DSDBD), *arguments]
     differs = {name for name in {*environ, *os.environ} if environ.get(name) != os.environ.get(name)}
-    if installed or any(name.startswith(_INTERPRETER_VARIABLES) for name in differs):
+    if installed or prefix or any(name.startswith(_INTERPRETER_VARIABLES) for name in differs):
         return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=environ)
     preloaded = _preloaded_with("dsdbd.main", next(_turns) % PRELOADED)
     return _fork(preloaded, command, environ, output.fileno(), output.fileno())

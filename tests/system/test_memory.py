@@ -14,7 +14,7 @@ def test_memory_that_was_freed_is_used_again_without_the_kernel() -> None:
     program = """
 import resource
 from dsdbd.system.memory import keep_freed_memory
-keep_freed_memory()
+keep_freed_memory(8 << 30)
 for turn in range(20):
     if turn == 5:
         before = resource.getrusage(resource.RUSAGE_SELF).ru_minflt
@@ -33,7 +33,7 @@ from pathlib import Path
 from dsdbd.system.memory import keep_freed_memory, return_freed_memory
 def resident_pages():
     return int(Path("/proc/self/statm").read_text().split()[1])
-keep_freed_memory()
+keep_freed_memory(8 << 30)
 parts = [b"x" * 100_000 for _ in range(2_000)]
 del parts[:-1]
 before = resident_pages()

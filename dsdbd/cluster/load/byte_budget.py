@@ -10,6 +10,8 @@ from dsdbd.errors import Overloaded
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from dsdbd.system.memory_budget import MemoryBudget, Share
+
 
 class ByteBudget:
     """Counts bytes against a limit; ``what`` names them in the refusal. Use it on one event loop."""
@@ -18,6 +20,11 @@ class ByteBudget:
         self._limit_bytes = limit_bytes
         self._what = what
         self.held_bytes = 0
+
+    def fit_into(self, memory: MemoryBudget, share: Share) -> None:
+        """Count the bytes towards a share of the memory budget, and limit them to half of that share."""
+        self._limit_bytes = min(self._limit_bytes, memory.limit_bytes(share, 0.5))
+        memory.track(share, lambda: self.held_bytes)
 
     def take(self, size_bytes: int, own_bytes: int) -> None:
         """Hold bytes until ``give_back``. Raises Overloaded when they do not fit beside those of other requests.

@@ -50,7 +50,7 @@ class SqlConfig(msgspec.Struct, frozen=True, kw_only=True):
         size(
             "max-memory",
             1 << 30,
-            "Memory of all SQL statements together, at most a quarter of the host's; each may use an equal share. "
+            "Memory of all SQL statements together, within the memory budget; each may use an equal share. "
             "A worker process that exceeds its share by 128 MB is killed.",
             least=64 << 20,
         ),

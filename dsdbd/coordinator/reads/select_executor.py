@@ -52,7 +52,7 @@ class SelectExecutor:
     def __init__(self, node: LocalNode, storage: LocalStore, health: ReplicaHealth, repair: AntiEntropy) -> None:
         self._node = node
         self._health = health
-        threads = QueryThreads()
+        threads = QueryThreads(node.memory)
         self.work = threads.run
         self._executor = LocalExecutor(node, storage)
         self._local = LocalStatements(node, health, self._executor)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
+from dsdbd.coordinator.writes.backpressure import wait_for_memory
+
 if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
@@ -42,10 +44,12 @@ class LocalWriter:
         self._repair.crashed_coordinators.note_write(key.shard_id)
         slow = asyncio.get_running_loop().call_later(SLOW_STORE_S, self._repair.suspect_refusing, key.shard_id)
         try:
+            await wait_for_memory(self._node, store.is_catching_up)
+            is_admitted = store.has_room()
             if key.shard_id in self.opened_shards:
-                stored = store.submit(key, batch, encoded)
+                stored = store.submit(key, batch, encoded, is_admitted=is_admitted)
             else:
-                stored = await asyncio.to_thread(store.submit, key, batch, encoded)
+                stored = await asyncio.to_thread(store.submit, key, batch, encoded, is_admitted=is_admitted)
                 self.opened_shards.add(key.shard_id)
             await asyncio.wrap_future(stored)
         except Exception:

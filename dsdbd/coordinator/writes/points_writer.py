@@ -170,7 +170,7 @@ class PointsWriter:
 
         None, and nothing is stored, where ``write`` has to take them: for a policy, a field or a time that the metadata
         does not cover, a shard with other owners, storage that is still opening, files that would be read on the event
-        loop, the first version after a pause, and series that must be admitted first.
+        loop, the first version after a pause, series that must be admitted first, and a lack of memory.
         """
         node = self._node
         store = self._storage.opened
@@ -179,6 +179,8 @@ class PointsWriter:
         except NotFound:
             return None
         if store is None or not self.clock.is_reserved(version) or _is_replicated(found):
+            return None
+        if not store.has_room() or node.memory.is_exhausted():
             return None
         points = self._sendable(points)
         if self.admission.is_restricting or not self._is_covered(points, found, now_ns):
@@ -194,7 +196,7 @@ class PointsWriter:
             batch, key = Batch(version, parts), shard_key(database, found, shard.id)
             try:
                 store.number_series(key, parts)
-                future = store.submit(key, batch, self._encode(batch))
+                future = store.submit(key, batch, self._encode(batch), is_admitted=True)
             except DSDBError as error:
                 future = Future()
                 future.set_exception(error)

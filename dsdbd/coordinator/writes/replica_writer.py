@@ -30,6 +30,7 @@ from dsdbd.errors import DSDBError, NotOwner, OutcomeUnknown, RequestError, Shar
 from dsdbd.meta.state import lookups
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.model.samples import count_rows
+from dsdbd.system.memory_budget import Share
 
 if TYPE_CHECKING:
     from dsdbd.cluster.clocks.version_clock import VersionClock
@@ -94,6 +95,7 @@ class ReplicaWriter:
         self.stats = WriteStats()
         self._background: set[asyncio.Task[None]] = set()
         self._in_flight_bytes = ByteBudget(limits.MAX_REPLICATION_BYTES_HELD, "points on their way to other owners")
+        self._in_flight_bytes.fit_into(node.memory, Share.REQUESTS)
         self._in_flight: set[ReplicatedBatch] = set()
         """Batches that some owner misses and has no hint for yet."""
         self._slow_owners: dict[int, int] = {}

@@ -21,6 +21,7 @@ from dsdbd.http.server.audit_log import log_operation
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import json_response
 from dsdbd.http.server.streaming import stream_body
+from dsdbd.system.memory_budget import Share
 from dsdbd.version import VERSION
 
 if TYPE_CHECKING:
@@ -40,6 +41,7 @@ class BackupRoutes:
         self._source = BackupSource(services.node, services.storage)
         self._restore = Restore(services.node, services.storage, services.writer, self._source)
         self._bodies = ByteBudget(limits.MAX_RESTORE_BYTES_HELD, "points that are being restored")
+        self._bodies.fit_into(services.node.memory, Share.REQUESTS)
         self._counters = {"completed": 0, "lastCompleted": 0}
         self._node.statistics.register("backup", self._counters)
         self._node.metadata.on_change(self._note_own)

@@ -11,21 +11,27 @@ from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.errors import RequestError, Unauthenticated
 from dsdbd.http.server.request_form import FORMS, parameters_of
 from dsdbd.limits import MAX_LOGIN_FORM_BYTES, MAX_LOGIN_FORM_BYTES_HELD
+from dsdbd.system.memory_budget import Share
 
 if TYPE_CHECKING:
     from dsdbd.cluster.load.byte_budget import Hold
     from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.system.memory_budget import MemoryBudget
 
 _SMALL_FORM_BYTES = 64 << 10
 """Forms up to this size do not count against the budget, so clients that exhaust it cannot block ordinary logins."""
+_BODY_COPIES = 4
+"""A body is buffered, joined, decoded and split into parameters."""
 
 
 class FormLogin:
     """Limits the memory and the work that a client can cause before it is authenticated."""
 
-    def __init__(self, auth: Authorizer) -> None:
+    def __init__(self, auth: Authorizer, memory: MemoryBudget) -> None:
+        self._memory = memory
         self._auth = auth
         self._budget = ByteBudget(MAX_LOGIN_FORM_BYTES_HELD, "forms from clients that are not authenticated yet")
+        self._budget.fit_into(memory, Share.REQUESTS)
 
     async def authenticate(self, request: web.Request, body: web.Request) -> tuple[str | None, dict[str, str]]:
         """Return the user and the parameters from the URL and the form. Other request bodies are not read.
@@ -38,7 +44,9 @@ class FormLogin:
 
         """
         if request.method != "POST" or request.content_type not in FORMS:
-            return await self._auth.user_of(request, {}), await parameters_of(body)
+            user = await self._auth.user_of(request, {})
+            self._require_memory(request)
+            return user, await parameters_of(body)
         if request.content_length is None or request.content_length > _SMALL_FORM_BYTES:
             try:
                 await self._auth.user_of(request, {})
@@ -46,7 +54,13 @@ class FormLogin:
                 with self._budget.held() as hold:
                     await _buffer_form(request, hold, error)
                     return await self._from_form(request, body)
+            self._require_memory(request)
         return await self._from_form(request, body)
+
+    def _require_memory(self, request: web.Request) -> None:
+        size_bytes = request.content_length or 0
+        if size_bytes > _SMALL_FORM_BYTES and not self._memory.has_room(_BODY_COPIES * size_bytes):
+            raise self._memory.rejection(f"the request body of {size_bytes} bytes was not read")
 
     async def _from_form(self, request: web.Request, body: web.Request) -> tuple[str | None, dict[str, str]]:
         form = await parameters_of(body)

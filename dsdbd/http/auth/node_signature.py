@@ -12,6 +12,7 @@ from dsdbd.cluster.rpc.secret import own_secret_file
 from dsdbd.errors import INVITATION_ADVICE, Overloaded, SecretRefused
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.responses import FROM_NODE
+from dsdbd.system.memory_budget import Share
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -33,6 +34,7 @@ class NodeSignatures:
         self.paths: frozenset[str] = frozenset()
         """The node-to-node routes; a request for any other route is a client's, signed or not."""
         self.bodies = ByteBudget(limits.MAX_INTERNAL_BYTES_HELD, "requests of other nodes")
+        self.bodies.fit_into(node.memory, Share.REQUESTS)
         self._unsigned = ByteBudget(limits.MAX_UNSIGNED_BYTES_HELD, "requests that may come from other nodes")
         self._secret_file = own_secret_file(node.config)
         self._older: set[str] = set()

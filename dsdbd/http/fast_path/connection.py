@@ -351,6 +351,8 @@ class FastPathConnection(asyncio.Protocol):
             if packed:
                 body = await self._unpacked(body)
             await self._path.handler.store(body, target, self._sender, body_format)
+        except DSDBError as raised:
+            error = self._path.handler.explain(raised)
         except Exception as raised:  # the client gets an answer in every case
             error = raised
         self._task = None

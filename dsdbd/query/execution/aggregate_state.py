@@ -46,6 +46,10 @@ class AggregateStates(msgspec.Struct, frozen=True):
     def __len__(self) -> int:
         return len(self.group)
 
+    def size_bytes(self) -> int:
+        """Return the memory of the rows."""
+        return self.group.nbytes + self.bucket.nbytes + sum(column.values.nbytes for column in self.columns.values())
+
     def take(self, rows: Int64s) -> AggregateStates:
         """The given rows in the given order."""
         columns = {name: column.take(rows) for name, column in self.columns.items()}

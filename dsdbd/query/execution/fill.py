@@ -102,7 +102,7 @@ def _lay_out_rows(plan: SelectPlan, ranges: Sequence[tuple[int, int]], table: Ta
             first = first + left_out * plan.interval_ns
             row_step -= np.repeat(left_out, lengths)
     total = int(counts.sum())
-    check_filled_rows(total)
+    check_filled_rows(plan, total)
     offsets = np.cumsum(counts) - counts
     shown = np.flatnonzero((row_step >= 0) & (row_step < np.repeat(counts, lengths)))
     source = np.full(total, -1, dtype=np.int64)

@@ -9,6 +9,7 @@ import numpy as np
 from dsdbd.errors import RequestError
 from dsdbd.limits import MAX_QUERY_BUCKETS
 from dsdbd.model.columns import Int64s
+from dsdbd.query import memory
 from dsdbd.query.logical_plan import SelectPlan
 from dsdbd.query.tables.sorting import run_lengths, run_starts
 from dsdbd.query.tables.table import Table
@@ -31,7 +32,7 @@ def lay_out_local_rows(
     if not plan.bounded_below:
         begins = np.searchsorted(due, table.bucket[starts])
     counts = len(due) - begins
-    check_filled_rows(int(counts.sum()))
+    check_filled_rows(plan, int(counts.sum()))
     place = np.searchsorted(due, table.bucket)
     if bool((due[np.minimum(place, len(due) - 1)] == table.bucket).all()):
         offsets = np.cumsum(counts) - counts
@@ -54,18 +55,19 @@ def _buckets_due(plan: SelectPlan, ranges: Sequence[tuple[int, int]], table: Tab
     for low_ns, high_ns in ranges:
         bounded = plan.bounded_below or bool(found)
         first, last = plan.bucket_start(low_ns) if bounded else int(table.bucket.min()), plan.bucket_start(high_ns)
-        check_filled_rows((last - first) // plan.interval_ns)
+        check_filled_rows(plan, (last - first) // plan.interval_ns)
         found.append(list_bucket_starts(first, last, plan.interval_ns, plan.timezone))
     return found[0] if len(found) == 1 else np.unique(np.concatenate(found))
 
 
-def check_filled_rows(rows: int) -> None:
-    """Raise RequestError when filling gives more rows than a query may have."""
+def check_filled_rows(plan: SelectPlan, rows: int) -> None:
+    """Reserve memory for the rows after filling. Raises RequestError if there are too many, or Overloaded."""
     if rows > MAX_QUERY_BUCKETS:
         raise RequestError(
             f"the query makes {rows} rows of groups and buckets, the limit is {MAX_QUERY_BUCKETS}; use a longer "
             "interval, a shorter range, fewer groups or fill(none)"
         )
+    memory.reserve(rows * 8 * (2 + len(plan.calls)))
 
 
 def _step_through(due: Int64s, buckets: Int64s, start: int, ascending: bool) -> tuple[Int64s, Int64s]:

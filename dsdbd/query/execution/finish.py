@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
+from dsdbd.query import memory
 from dsdbd.query.cancel import never_cancelled
 from dsdbd.query.execution.aggregate_state import AggregateStates, final_values
 from dsdbd.query.execution.fill import carry_forward, fill_buckets, fill_calls
@@ -38,6 +39,7 @@ def finish(
     states, tables = partial.states, partial.tables
     if (states is None or not len(states)) and all(table is None or not len(table) for table in tables):
         return
+    memory.reserve(partial.size_bytes())
     if not plan.calls:
         assert tables[0] is not None
         yield from _series_block(plan, _apply_limits(plan, _in_answer_order(plan, tables[0])), {})

@@ -7,7 +7,8 @@ from collections.abc import Iterable, Sequence
 import msgspec
 
 from dsdbd.errors import CorruptData, RequestError
-from dsdbd.limits import MAX_QUERY_ROWS, MAX_SLICE_TEXT_BYTES
+from dsdbd.limits import MAX_QUERY_ROWS
+from dsdbd.query import memory
 from dsdbd.query.execution.aggregate_state import AggregateStates, concat_states, fold_states, state_names
 from dsdbd.query.execution.raw_points import limit_rows
 from dsdbd.query.execution.wire_format import decode_parts, encode_parts
@@ -33,6 +34,10 @@ class PartialResult(msgspec.Struct, frozen=True):
     states: AggregateStates | None
     tables: tuple[Table | None, ...]
 
+    def size_bytes(self) -> int:
+        """Return the memory of the rows."""
+        return sum(part.size_bytes() for part in (self.states, *self.tables) if part is not None)
+
 
 class PartialCollector(msgspec.Struct):
     """Merges parts of a partial result as they arrive; ``most_rows`` limits its rows, 0 for any number."""
@@ -44,29 +49,35 @@ class PartialCollector(msgspec.Struct):
     state_rows: int = 0
     folded_rows: int = 0
     rows: int = 0
-    text_bytes: int = 0
+    state_bytes: int = 0
+    table_bytes: int = 0
 
     def __post_init__(self) -> None:
         self.tables = [[] for _ in range(max(len(self.plan.calls), 1))]
 
     def add(self, states: AggregateStates | None, tables: Sequence[Table | None]) -> None:
-        """Add a part. Raises RequestError above the memory limit of a node, TooManyRows above ``most_rows``."""
+        """Add a part. Raises TooManyRows if a slice is too large, RequestError or Overloaded if memory is short."""
         if states is not None and len(states):
             self.states.append(states)
             self.state_rows += len(states)
-            if len(self.states) > 1 and self.state_rows - self.folded_rows > max(_FOLD_ROWS, self.folded_rows):
+            self.state_bytes += states.size_bytes()
+            new_rows = self.state_rows - self.folded_rows
+            is_large = new_rows > _FOLD_ROWS or self.state_bytes > memory.slice_bytes()
+            if len(self.states) > 1 and is_large and new_rows > self.folded_rows:
+                memory.reserve(self.state_bytes + self.table_bytes)
                 self.states = [self._fold_states()]
                 self.state_rows = self.folded_rows = len(self.states[0])
+                self.state_bytes = self.states[0].size_bytes()
         for position, table in enumerate(tables):
             if table is not None and len(table):
                 self.tables[position].append(table)
                 self.rows += len(table)
-                if self.most_rows:
-                    self.text_bytes += table.text_bytes()
-        rows = self.rows + self.state_rows
-        if self.most_rows and (rows > self.most_rows or self.text_bytes > MAX_SLICE_TEXT_BYTES):
-            raise TooManyRows(f"a part of the answer has more than {self.most_rows} rows, or very long texts")
+                self.table_bytes += table.size_bytes()
+        rows, size_bytes = self.rows + self.state_rows, self.table_bytes + self.state_bytes
+        if self.most_rows and (rows > self.most_rows or size_bytes > memory.slice_bytes()):
+            raise TooManyRows(f"a slice of the result has {rows} rows and {size_bytes} bytes")
         _check_rows(rows)
+        memory.reserve(size_bytes)
 
     def _fold_states(self) -> AggregateStates:
         return fold_states(self.plan.calls, concat_states(self.states), self.plan.grid_ns)

@@ -9,7 +9,7 @@ import msgspec
 import pyarrow as pa
 
 from dsdbd.errors import CorruptData
-from dsdbd.limits import MAX_SLICE_TEXT_BYTES
+from dsdbd.query import memory
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.execution.partial_result import TooManyRows
 from dsdbd.query.execution.scan import ScannedRows
@@ -68,15 +68,16 @@ def read_batches(
     cancelled: Callable[[], bool],
     most_rows: int = 0,
 ) -> RowBatches:
-    """The same together. Raises TooManyRows above ``most_rows`` (0 for no limit), or with very long texts."""
+    """Return all batches of ``scan_batches``. Raises TooManyRows if a slice with ``most_rows`` is too large."""
     batches: list[Any] = []
-    rows = text_bytes = 0
+    rows = size_bytes = 0
     for batch in scan_batches(plan, source, readers, cancelled):
         batches.append(batch)
         rows += batch.num_rows
-        text_bytes += sum(column.nbytes for column in batch.columns if pa.types.is_string(column.type))
-        if most_rows and (rows > most_rows or text_bytes > MAX_SLICE_TEXT_BYTES):
-            raise TooManyRows(f"a part of the answer has more than {most_rows} rows, or very long texts")
+        size_bytes += sum((one.indices if pa.types.is_dictionary(one.type) else one).nbytes for one in batch.columns)
+        if most_rows and (rows > most_rows or size_bytes > memory.slice_bytes()):
+            raise TooManyRows(f"a slice of the result has {rows} rows and {size_bytes} bytes")
+        memory.reserve(size_bytes)
     return RowBatches(batches)
 
 

@@ -49,15 +49,17 @@ def paginate(plan: SelectPlan, schemas: Schemas, goal_rows: int = 0) -> Steps:
         # The first buckets are a small part of more rows, and found in one step or two.
         goal = min(goal, _FEW_ROWS)
     extents = _extents(plan, schemas)
-    if sum(one.rows for of_name in extents.values() for one in of_name) <= goal:
-        yield from _single_fetch(plan)
+    is_small = sum(one.rows for of_name in extents.values() for one in of_name) <= goal
+    # A few raw points can still be too large for one slice, if they have long strings.
+    if is_small and (reply := (yield Fetch(plan, 0 if plan.calls else MAX_OVERSHOOT * goal))) is not None:
+        yield Emit(plan, reply, last=True)
         return
     estimates = {name: RowEstimate(of_name, plan.min_ns, plan.max_ns) for name, of_name in extents.items()}
     total = sum(estimate.rows for estimate in estimates.values())
     if plan.calls:
         yield from _bucket_pages(plan, estimates, goal)
         return
-    if total <= goal or _may_be_small(plan, total, goal):
+    if not is_small and (total <= goal or _may_be_small(plan, total, goal)):
         reply = yield Fetch(plan, MAX_OVERSHOOT * goal)
         if reply is not None:
             yield Emit(plan, reply, last=True)

@@ -16,6 +16,7 @@ from dsdbd.errors import CorruptData, RequestError
 from dsdbd.limits import MAX_WILDCARD_TAGS
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.model.string_dictionary import StringDictionary
+from dsdbd.query import memory
 from dsdbd.storage.index.series_index import SeriesIndex
 
 _MAX_PLAIN_LIST = 256
@@ -34,6 +35,7 @@ class NameListing:
 
     def __init__(self) -> None:
         self._found: dict[str, dict[str, list[Texts]]] = {}
+        self._size_bytes = 0
 
     def add(self, name: str, groups: Mapping[str, Texts]) -> None:
         """Add distinct strings to the groups of a measurement."""
@@ -41,6 +43,8 @@ class NameListing:
         for group, texts in groups.items():
             if len(texts):
                 found.setdefault(group, []).append(texts)
+                self._size_bytes += 0 if isinstance(texts, list) else texts.nbytes
+        memory.reserve(self._size_bytes)
 
     def add_names(self, names: Iterable[str]) -> None:
         """Add measurements without groups."""

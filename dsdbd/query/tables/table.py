@@ -11,12 +11,13 @@ import pyarrow as pa
 from msgspec.structs import replace
 
 from dsdbd.model.columns import Bools, Column, Int32s, Int64s
-from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import KeyColumn
 from dsdbd.query.tables.column_ops import concat, is_dictionary
 from dsdbd.query.tables.groups import GroupSet, merge_groups
 from dsdbd.query.tables.sorting import merge_sorted_texts, number_distinct_rows, run_starts, sorted_texts
 
+_KEY_BYTES = 24
+"""The group, bucket, time and series of a row."""
 _FEW_KEYS = 8
 """Up to this many series keys are built one by one; a batch costs as much as about ten."""
 NO_SERIES_KEYS = pa.array([b""], pa.binary())
@@ -60,10 +61,10 @@ class Table(msgspec.Struct, frozen=True):
         """Rows for which ``mask`` is true."""
         return self if bool(mask.all()) else self.take(np.flatnonzero(mask))
 
-    def text_bytes(self) -> int:
-        """Memory of the strings that are not dictionary-encoded."""
-        texts = [c.values for c in self.columns.values() if c.type is FieldType.STRING and not is_dictionary(c)]
-        return sum(values.nbytes for values in texts)
+    def size_bytes(self) -> int:
+        """Return the memory of the rows, without the dictionaries, which tables share."""
+        arrays = (column.values.indices if is_dictionary(column) else column.values for column in self.columns.values())
+        return _KEY_BYTES * len(self) + sum(array.nbytes for array in arrays)
 
     def with_columns(self, columns: Mapping[str, Column]) -> Table:
         """The same rows with other columns."""

@@ -30,6 +30,7 @@ from dsdbd.replication.handoff.messages import encode_delete_hint
 from dsdbd.replication.handoff.queue import HandoffQueue
 from dsdbd.storage import Record, RecordKind, ShardKey
 from dsdbd.system import durable_files
+from dsdbd.system.memory_budget import Share
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence
@@ -89,6 +90,7 @@ class HintedHandoff:
         self._changed = asyncio.Event()
         self._threads = ThreadPoolExecutor(1, thread_name_prefix="dsdb-handoff")
         self._held = ByteBudget(limits.MAX_HANDOFF_BYTES_HELD, "writes on their way to its handoff queues")
+        self._held.fit_into(node.memory, Share.REQUESTS)
         self.counters = dict.fromkeys(_COUNTED, 0)
         self.is_open = False
         """Whether this node stores hints: not before ``open``, and never where its configuration disables them."""

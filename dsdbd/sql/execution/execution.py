@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 log = structlog.get_logger("sql")
 _Result = TypeVar("_Result")
 _CHECK_INTERVAL_S = 0.02
+_SMALL_STATEMENT_BYTES = 24 << 20
+"""Cancelling a smaller statement would not relieve an exhausted memory budget."""
 _SPOOL_AFTER_S = 1.0
 _CANCEL_AFTER_S = 5.0
 _PAUSED = (
@@ -138,8 +140,9 @@ class Execution:
     def _check(self) -> None:
         self._timer = self._loop.call_later(_CHECK_INTERVAL_S, self._check)
         worker = self._lease.worker
-        if worker.exceeds_memory_limit():
-            self._failure = memory_limit_error(worker.setup.limits.memory_bytes)
+        failure = self._memory_failure()
+        if failure is not None:
+            self._failure = failure
             self._cancelled.cancel(self._failure.message)
             self.close()
         elif self._paused_since_s is not None and self._work is None and self._lease.others_wait:
@@ -151,6 +154,14 @@ class Execution:
             elif paused_s > _CANCEL_AFTER_S:
                 self._cancelled.cancel(_PAUSED)
                 self.close()
+
+    def _memory_failure(self) -> DSDBError | None:
+        worker, budget = self._lease.worker, self._lease.pool.budget
+        if worker.exceeds_memory_limit():
+            return memory_limit_error(worker.setup.limits.memory_bytes)
+        if worker.grown_bytes() > _SMALL_STATEMENT_BYTES and budget.is_exhausted():
+            return budget.rejection("the statement was cancelled")
+        return None
 
     def _fill_spool(self, room_bytes: int) -> None:
         """Move rows from the worker to the spool until the client resumes. Runs in a thread."""

@@ -13,7 +13,8 @@ from dsdbd.errors import Unavailable
 from dsdbd.limits import SQL_WORKER_BUFFER_BYTES
 from dsdbd.sql.execution.slots import Slots
 from dsdbd.sql.execution.worker_process import WorkerProcess
-from dsdbd.sql.execution.worker_setup import WorkerSetups, hidden_paths
+from dsdbd.sql.execution.worker_setup import WORKER_BYTES, WorkerSetups, hidden_paths, slot_count
+from dsdbd.system.memory_budget import MemoryBudget, Share
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Hashable
@@ -55,15 +56,21 @@ class Lease(msgspec.Struct, frozen=True):
 class WorkerPool:
     """Starts workers on demand and releases them when they are idle. Use it on the event loop."""
 
-    def __init__(self, config: Callable[[], Config], idle_timeout_s: float = IDLE_TIMEOUT_S) -> None:
+    def __init__(
+        self, config: Callable[[], Config], budget: MemoryBudget, idle_timeout_s: float = IDLE_TIMEOUT_S
+    ) -> None:
+        self.budget = budget
         self._config = config
         self._idle_timeout_s = idle_timeout_s
-        self.slots = Slots(config().sql.max_concurrent_queries)
-        self._setups = WorkerSetups()
+        self.slots = Slots(slot_count(config(), budget))
+        self._setups = WorkerSetups(budget)
         self._configs: dict[WorkerProcess, Config] = {}
         """The configuration with which each living worker was started."""
         self._idle: list[_Idle] = []
         self._is_closed = False
+        self._loop = asyncio.get_running_loop()
+        budget.track(Share.SQL, lambda: sum(worker.used_bytes() for worker in list(self._configs)))
+        budget.on_pressure(self._on_pressure)
 
     async def acquire(self, owner: object, client: Hashable, cancelled: Cancellation) -> Lease:
         """Wait for a slot and return it with a worker. Raises QueryCancelled, Unavailable.
@@ -73,7 +80,11 @@ class WorkerPool:
         """
         await self.slots.acquire(client, cancelled)
         try:
-            return Lease(self, self._take_idle(owner) or self._start(), owner)
+            worker = self._take_idle(owner)
+            if worker is None and not self.budget.has_room(WORKER_BYTES):
+                self.slots.release()
+                raise self.budget.rejection("an SQL worker process cannot be started")
+            return Lease(self, worker or self._start(), owner)
         except OSError as error:
             self.slots.release()
             raise Unavailable(f"an SQL worker process cannot be started: {error}") from error
@@ -90,7 +101,7 @@ class WorkerPool:
     def discard(self, worker: WorkerProcess, in_use: asyncio.Future[Any] | None = None) -> None:
         """Kill a worker and free its slot. ``in_use`` completes when no thread uses the worker any longer."""
         self._retire(worker, in_use)
-        if not self._idle and not self._is_closed:
+        if not self._idle and not self._is_closed and self.budget.has_room(2 * WORKER_BYTES):
             with contextlib.suppress(OSError):  # the next statement tries again and reports the error
                 self._add_idle(self._start(), None)
         self.slots.release()
@@ -104,6 +115,14 @@ class WorkerPool:
             worker = self._idle[0].worker
             self._remove_idle(worker)
             worker.clean_up()
+
+    def _on_pressure(self) -> None:
+        if self._idle:
+            self._loop.call_soon_threadsafe(self._retire_all_idle)
+
+    def _retire_all_idle(self) -> None:
+        while self._idle:
+            self._retire_idle(self._idle[0].worker)
 
     def _start(self) -> WorkerProcess:
         config = self._config()

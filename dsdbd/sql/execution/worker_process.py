@@ -73,7 +73,7 @@ class WorkerProcess:
             ready, _ = self.receive()
             self._link.settimeout(None)
             assert isinstance(ready, protocol.Ready), "a worker responds to Setup before it runs anything"
-            self._idle_bytes = private_memory_bytes(self._process.pid)
+            self._idle_bytes = self.used_bytes()
             self._on_start(ready)
 
     def send(self, message: protocol.Message, payload: Any = b"") -> None:
@@ -90,9 +90,13 @@ class WorkerProcess:
         except (OSError, EOFError, msgspec.MsgspecError) as error:
             raise self._crash(error) from error
 
+    def used_bytes(self) -> int:
+        """Return the memory of the process."""
+        return private_memory_bytes(self._process.pid)
+
     def grown_bytes(self) -> int:
         """Return the memory that the process has allocated since its startup."""
-        return 0 if self._idle_bytes is None else private_memory_bytes(self._process.pid) - self._idle_bytes
+        return 0 if self._idle_bytes is None else self.used_bytes() - self._idle_bytes
 
     def exceeds_memory_limit(self) -> bool:
         """Return whether the process uses more than its share of ``max-memory`` plus its buffers."""

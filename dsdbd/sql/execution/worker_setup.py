@@ -15,7 +15,7 @@ from dsdbd.sql.protocol import FunctionsSource, InstanceLimits, Ready, Setup
 from dsdbd.system.config_discovery import find_service
 from dsdbd.system.control_group import cpu_count
 from dsdbd.system.free_space import space_of
-from dsdbd.system.memory_budget import available_memory
+from dsdbd.system.memory_budget import MemoryBudget, Share
 from dsdbd.system.service_settings import FILE_VARIABLE
 
 if TYPE_CHECKING:
@@ -24,7 +24,9 @@ if TYPE_CHECKING:
     from dsdbd.config import Config
 
 log = structlog.get_logger("sql")
-_MEMORY_SHARE = 4
+WORKER_BYTES = 56 << 20
+"""The memory of an idle worker."""
+_MIN_STATEMENT_BYTES = 32 << 20
 _MIN_BYTES_PER_THREAD = 64 << 20
 _FILE_VARIABLES = (FILE_VARIABLE, "CREDENTIALS_DIRECTORY", "AWS_SHARED_CREDENTIALS_FILE")
 
@@ -32,7 +34,8 @@ _FILE_VARIABLES = (FILE_VARIABLE, "CREDENTIALS_DIRECTORY", "AWS_SHARED_CREDENTIA
 class WorkerSetups:
     """Reads ``[sql] functions-file`` once for each configuration, and retains the last version that loaded."""
 
-    def __init__(self) -> None:
+    def __init__(self, budget: MemoryBudget) -> None:
+        self._budget = budget
         self._numbers = itertools.count(1)
         self._config: Config | None = None
         self._functions: FunctionsSource | None = None
@@ -48,7 +51,7 @@ class WorkerSetups:
             self._config, self._functions = config, _read_functions(config.sql.functions_file)
         versions = () if self._functions is None else dict.fromkeys((self._functions, self._loaded_functions))
         temp_dir = root / str(next(self._numbers))
-        return Setup(_limits(config), str(temp_dir), tuple(one for one in versions if one is not None))
+        return Setup(_limits(config, self._budget), str(temp_dir), tuple(one for one in versions if one is not None))
 
     def note_ready(self, setup: Setup, ready: Ready) -> None:
         """Record whether a worker could load the functions, and log each problem once."""
@@ -101,14 +104,20 @@ def _read_functions(path: Path | None) -> FunctionsSource | None:
         return FunctionsSource(str(path), b"", f"{type(error).__name__}: {error}")
 
 
-def _limits(config: Config) -> InstanceLimits:
-    sql = config.sql
-    total_memory_bytes = min(sql.max_memory_bytes, available_memory()[0] // _MEMORY_SHARE)
+def slot_count(config: Config, budget: MemoryBudget) -> int:
+    """Return how many statements run concurrently: ``max-concurrent-queries``, or fewer if memory is short."""
+    fitting = budget.limit_bytes(Share.SQL) // (WORKER_BYTES + _MIN_STATEMENT_BYTES)
+    return max(min(config.sql.max_concurrent_queries, fitting), 1)
+
+
+def _limits(config: Config, budget: MemoryBudget) -> InstanceLimits:
+    sql, slots = config.sql, slot_count(config, budget)
+    fitting_bytes = max(budget.limit_bytes(Share.SQL) // slots - WORKER_BYTES, _MIN_STATEMENT_BYTES)
+    share_bytes = min(sql.max_memory_bytes // slots, fitting_bytes)
     # Half of the free space is left for points.
     total_temp_bytes = min(sql.max_temp_size_bytes, space_of(temp_root(config)).free // 2)
-    share_bytes = total_memory_bytes // sql.max_concurrent_queries
     return InstanceLimits(
         memory_bytes=share_bytes,
         threads=max(min(cpu_count() // 2, share_bytes // _MIN_BYTES_PER_THREAD), 1),
-        temp_bytes=total_temp_bytes // sql.max_concurrent_queries,
+        temp_bytes=total_temp_bytes // slots,
     )

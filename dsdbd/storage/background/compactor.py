@@ -11,6 +11,8 @@ from dsdbd.storage.compaction.merge import CompactionStopped, Throttle, throttle
 from dsdbd.storage.settings import StoreSettings
 from dsdbd.storage.shard.shard import Shard
 
+_COPIES = 4
+"""A compaction holds about this many copies of one row group of each input."""
 _RETRY_S = 3.0
 """Pause after a failed merge."""
 _IDLE_ROUND_S = 60.0
@@ -37,6 +39,8 @@ class Compactor:
         self._work = threading.Condition()
         self._closing = threading.Event()
         self._last_s = 0.0
+        self.working_bytes = 0
+        """The estimated memory of the running compaction."""
 
     def stop(self) -> None:
         """End ``run`` soon; an unfinished merge leaves no file."""
@@ -99,11 +103,14 @@ class Compactor:
             if not self._closing.wait(_RETRY_S) and not shard.dropped:
                 self.wake(shard)
             return
+        finally:
+            self.working_bytes = 0
         self.failures.pop(shard.shard_id, None)
 
     def _rest(self, size_bytes: int) -> None:
         """Keep the rate: wait as long as the work since the last call was too quick."""
         self.counts["merged_bytes"] += size_bytes
+        self.working_bytes = _COPIES * min(size_bytes * self._settings.merge_files, self._settings.merge_memory_bytes)
         spent_s = time.monotonic() - self._last_s
         self._closing.wait(throttle_wait_s(size_bytes, self._settings.merge_bytes_per_s, spent_s))
         self._last_s = time.monotonic()

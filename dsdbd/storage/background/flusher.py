@@ -9,6 +9,8 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from dsdbd.storage.background.compactor import Compactor
 from dsdbd.storage.settings import StoreSettings
 from dsdbd.storage.shard.shard import Shard
@@ -35,6 +37,8 @@ _SMALL_BYTES = 4 << 20
 """Shards with less in memory are flushed several at once."""
 STOP_THREADS, _BACKGROUND_THREADS = 8, 2
 """So many shards are flushed at once. While there are requests, more would take the interpreter lock from them."""
+_EARLY_DIVISOR = 8
+"""When memory is short, heads shrink to this part of their limit. Flushing less would only create tiny files."""
 _QUIET_S = 5.0
 _QUIET_BYTES = 16 << 20
 """So many bytes in shards without a write for ``_QUIET_S`` are flushed: the import is over, and a stop may follow."""
@@ -102,6 +106,8 @@ class Flusher:
         self.counts = {"flushes": 0}
         self.failures: dict[int, str] = {}
         self.head_bytes = 0
+        self._flushing_bytes: dict[int, int] = {}
+        self._is_memory_short = False
         self._shards = shards
         self._settings = settings
         self._data_dir = data_dir
@@ -123,6 +129,17 @@ class Flusher:
     def wake(self) -> None:
         """Begin a round now."""
         self._due.set()
+
+    def flush_early(self) -> None:
+        """Flush the largest heads now, because memory is short."""
+        if self.head_bytes > self._settings.head_total_bytes // _EARLY_DIVISOR:
+            self._is_memory_short = True
+            self._due.set()
+
+    @property
+    def working_bytes(self) -> int:
+        """The estimated memory of the running flushes, each of which copies its rows about twice."""
+        return 2 * sum(list(self._flushing_bytes.values()))
 
     def remove(self, shard_id: int) -> None:
         """Forget the failures of a shard that was removed."""
@@ -150,8 +167,11 @@ class Flusher:
             self._due.clear()
             if self._closing:
                 return
-            shards = self._shards()
-            due = shards_to_flush(shards, self._settings, time.monotonic(), is_short=self._is_short())
+            shards, settings = self._shards(), self._settings
+            if self._is_memory_short:
+                self._is_memory_short = False
+                settings = replace(settings, head_total_bytes=settings.head_total_bytes // _EARLY_DIVISOR)
+            due = shards_to_flush(shards, settings, time.monotonic(), is_short=self._is_short())
             # What failed because a disk was short stays due when it has space again.
             due += [shard for shard in shards if shard.shard_id in self.failures and shard not in due]
             succeeded = self.flush_all(due, lambda: lambda _: self._closing, _BACKGROUND_THREADS)
@@ -161,7 +181,11 @@ class Flusher:
 
     def flush(self, shard: Shard, is_stopped: Callable[[int], bool] = lambda _: False) -> None:
         """Write the rows in memory of one shard to segments, until ``is_stopped``. Raises OSError."""
-        written = shard.flush(is_stopped)
+        self._flushing_bytes[shard.shard_id] = shard.head_bytes
+        try:
+            written = shard.flush(is_stopped)
+        finally:
+            self._flushing_bytes.pop(shard.shard_id, None)
         with self._counting:
             self.counts["flushes"] += written
 

@@ -55,6 +55,10 @@ class Block(Protocol):
     def portions(self) -> Int64s:
         """First rows of the portions that are one array in memory, from 0: reading a range inside one makes no copy."""
 
+    @property
+    def piece_rows(self) -> int:
+        """The maximum number of rows to read at a time."""
+
     def runs(self) -> Runs:
         """The runs; the series of a segment must have been numbered."""
 

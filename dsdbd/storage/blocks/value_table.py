@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import TYPES, FieldType
@@ -95,6 +96,13 @@ class ValueTable(msgspec.Struct, frozen=True, weakref=True):
     def series(self) -> Int64s:
         """Number of the series of each value, in the index of its measurement."""
         return series_of(self.column)
+
+    def text_lengths(self) -> Int64s:
+        """Return the length in bytes of each value that is a string, and 0 for other values."""
+        lengths = np.zeros(len(self), np.int64)
+        is_text = type_codes(self.fields) == _TEXT
+        lengths[is_text] = pc.binary_length(self.texts).fill_null(0).to_numpy()[self.words[is_text]]
+        return lengths
 
     def take(self, chosen: Int64s | Bools) -> ValueTable:
         """Some of the values, by place or by mask."""

@@ -18,15 +18,13 @@ from dsdbd.storage.blocks.block import DamagedBlock
 from dsdbd.storage.blocks.rows import Rows, concat_rows
 from dsdbd.storage.compaction.policy import choose_full_merge, choose_merge, within_memory
 from dsdbd.storage.measurement.memory_block import MemoryBlock, merge_blocks
-from dsdbd.storage.segment.format import DEFAULT_LAYOUT, ROW_GROUP_ROWS, SegmentLayout
+from dsdbd.storage.segment.format import DEFAULT_LAYOUT, SegmentLayout
 from dsdbd.storage.segment.reader import Segment, schema_of
 from dsdbd.storage.segment.writer import SegmentWriter, unthrottled
 from dsdbd.storage.settings import StoreSettings
 from dsdbd.system import durable_files
 from dsdbd.system.free_space import reserve_of, space_of
 
-_REFILL_ROWS = ROW_GROUP_ROWS // 2
-"""The next row group of a segment is read when fewer rows of it are left."""
 _RESERVE_BYTES = 64 << 20
 """Free space that a merge leaves, whatever the settings."""
 
@@ -153,6 +151,8 @@ class _Source:
         self._run_ranks = ranks[segment.runs().series]
         self._next_group = 0
         self.rows: Rows | None = None
+        self.refill_rows = max(segment.rows // segment.row_groups // 2, 1)
+        """The next row group is read when fewer rows are left."""
 
     @property
     def more(self) -> bool:
@@ -196,7 +196,7 @@ def _merged_rows(sources: Sequence[_Source], types: Mapping[str, FieldType], thr
         if throttle.is_stopped():
             raise CompactionStopped
         for source in sources:
-            while source.more and (source.rows is None or len(source.rows) < _REFILL_ROWS):
+            while source.more and (source.rows is None or len(source.rows) < source.refill_rows):
                 source.read_group()
         open_ends = [(source.last_key(), source) for source in sources if source.more]
         bound = min((key for key, _ in open_ends), default=None)

@@ -18,8 +18,6 @@ from dsdbd.model.encoding.batch_codec import decode_keys
 from dsdbd.storage.index.key_parser import ParsedKeys, parse_uniform
 
 _DIGEST_BYTES = 16
-_MAX_BYTES = 64 << 20
-"""Memory of the numbers, four bytes each; the lists that were not used for longest are evicted."""
 
 
 class KnownKeys:
@@ -29,7 +27,7 @@ class KnownKeys:
     series, so that the next probably is too.
     """
 
-    def __init__(self, max_bytes: int = _MAX_BYTES) -> None:
+    def __init__(self, max_bytes: int) -> None:
         self.expects_new = True
         self._max_bytes = max_bytes
         self._bytes = 0

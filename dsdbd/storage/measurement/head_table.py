@@ -63,14 +63,15 @@ class _SmallPart(NamedTuple):
 class HeadTable:
     """Rows of one measurement. All but ``sort_new_rows`` needs the shard's lock; that must be called without it.
 
-    ``rows``, ``min_ns``, ``max_ns``, ``oldest_version``, ``newest_version``: of all rows ever added. ``values``: at
-    least as many as these rows have. ``size_bytes``: memory now. ``sort_lock``: held while rows are sorted; taken
-    before the shard's lock.
+    ``rows``, ``min_ns``, ``max_ns``, ``oldest_version``, ``newest_version``, ``text_bytes``: of all rows ever added.
+    ``values``: at least as many as these rows have. ``size_bytes``: memory now. ``sort_lock``: held while rows are
+    sorted; taken before the shard's lock.
     """
 
     def __init__(self) -> None:
         self.rows = 0
         self.values = 0
+        self.text_bytes = 0
         self.oldest_version = (1 << 63) - 1
         self.newest_version = -(1 << 63)
         self.min_ns = (1 << 63) - 1
@@ -100,6 +101,7 @@ class HeadTable:
         low, high = _range(points.time_ns)
         self.rows += count
         self.values += count * len(points.fields)
+        self.text_bytes += sum(one.values.nbytes for one in points.fields.values() if one.type is FieldType.STRING)
         self.oldest_version = min(self.oldest_version, versions[0])
         self.newest_version = max(self.newest_version, versions[1])
         self.min_ns = min(self.min_ns, low)

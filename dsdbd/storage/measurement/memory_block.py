@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Mapping, Sequence
 
 import numpy as np
@@ -57,6 +58,11 @@ class MemoryBlock:
     def portions(self) -> Int64s:
         """The first row: all rows lie in one portion."""
         return self._runs.starts[:1]
+
+    @property
+    def piece_rows(self) -> int:
+        """No limit, because the rows are in memory already."""
+        return sys.maxsize
 
     def runs(self) -> Runs:
         """The runs, by ascending series number."""

@@ -17,8 +17,8 @@ from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.reading.settled_rows import SettledRows
 from dsdbd.storage.reading.value_cache import ValueCache
 from dsdbd.storage.scan.block_reader import ScanSource
+from dsdbd.storage.settings import StoreSettings
 
-_MAX_BYTES = 64 << 20
 _ENTRY_BYTES = 2_000
 """Objects of an entry, besides the values of its block."""
 
@@ -35,6 +35,8 @@ class CachedMeasurement(msgspec.Struct):
     rows: ScanSource | None = None
     settled: tuple[tuple[int, ...], SettledRows | None] | None = None
     size_bytes: int = _ENTRY_BYTES
+    is_too_large: bool = False
+    """Whether the rows proved too large to cache, although they are few."""
 
 
 class MeasurementCache:
@@ -43,9 +45,10 @@ class MeasurementCache:
     ``values``: those of all small measurements, which the entries of these are made of.
     """
 
-    def __init__(self, max_bytes: int = _MAX_BYTES) -> None:
-        self.values = ValueCache()
-        self._max_bytes = max_bytes
+    def __init__(self, settings: StoreSettings) -> None:
+        self.values = ValueCache(settings.value_cache_bytes)
+        self.max_entry_bytes = settings.measurement_cache_bytes // 4
+        self._max_bytes = settings.measurement_cache_bytes
         self._lock = threading.Lock()
         self._entries: OrderedDict[tuple[str, tuple[int, ...]], CachedMeasurement] = OrderedDict()
         self._bytes = 0
@@ -62,6 +65,7 @@ class MeasurementCache:
                 found = CachedMeasurement(changed)
                 self._bytes += found.size_bytes
             self._entries[key] = found
+            self._evict(self._max_bytes)
             return found
 
     def names(self, shards: tuple[int, ...], changes: tuple[int, ...], find: Callable[[], list[str]]) -> list[str]:
@@ -81,10 +85,10 @@ class MeasurementCache:
             for key in [key for key in self._entries if key[1] in stale]:
                 self._forget(self._entries.pop(key))
 
-    def keep_rows(self, entry: CachedMeasurement, rows: ScanSource) -> None:
+    def keep_rows(self, entry: CachedMeasurement, rows: ScanSource, size_bytes: int) -> None:
         """Add the rows to an entry; the entries that were not used for longest are evicted."""
         entry.rows = rows
-        self._grow(entry, rows.block.rows * 8 * (2 + len(rows.block.fields)))
+        self._grow(entry, size_bytes)
 
     def keep_settled(self, entry: CachedMeasurement, files: tuple[int, ...], rows: SettledRows | None) -> None:
         """As ``keep_rows``; ``files``: the changes of the files that the rows are of."""
@@ -96,8 +100,20 @@ class MeasurementCache:
             if entry.size_bytes:
                 entry.size_bytes += more_bytes
                 self._bytes += more_bytes
-            while self._bytes > self._max_bytes:
-                self._forget(self._entries.popitem(last=False)[1])
+            self._evict(self._max_bytes)
+
+    def size_bytes(self) -> int:
+        """Return the memory of the entries."""
+        return self._bytes
+
+    def shrink(self) -> None:
+        """Evict half of the cache."""
+        with self._lock:
+            self._evict(self._bytes // 2)
+
+    def _evict(self, goal_bytes: int) -> None:
+        while self._bytes > goal_bytes:
+            self._forget(self._entries.popitem(last=False)[1])
 
     def _forget(self, entry: CachedMeasurement) -> None:
         self._bytes -= entry.size_bytes

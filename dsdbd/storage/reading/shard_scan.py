@@ -56,7 +56,8 @@ def scan_shards(states: Sequence[ShardState], request: ScanRequest) -> Iterator[
         given = False
         pinned = _pin(states, request)
         try:
-            for pieces in with_first_pieces_together(_pieces(pinned, request)):
+            piece_bytes = pinned[0].state.settings.piece_bytes if pinned else 0
+            for pieces in with_first_pieces_together(_pieces(pinned, request), piece_bytes):
                 given = True
                 yield from pieces
             return

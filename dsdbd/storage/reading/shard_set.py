@@ -11,7 +11,7 @@ from dsdbd.model.columns import Bools
 from dsdbd.model.field_type import FieldType, has_changed_types, wider_type
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.scan import Extent, ManyRequest, MeasurementSummary, Piece, ScanRequest, SeriesSet
-from dsdbd.storage.blocks.rows import Rows, concat_rows
+from dsdbd.storage.blocks.rows import Rows, column_bytes, concat_rows
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.measurement.shared_rows import summary_of_shared
@@ -342,7 +342,8 @@ class ShardSet:
 
     def _cache_rows(self, entry: CachedMeasurement, measurement: str) -> None:
         """Read all rows of a measurement into its entry, if they are few and no field has two types."""
-        if not self._is_small(measurement):
+        assert self._cache is not None, "the entry is of a cache"
+        if entry.is_too_large or not self._is_small(measurement):
             return
         tables, spans = self._parts(measurement)
         fields = self.summary(measurement).fields
@@ -352,7 +353,13 @@ class ShardSet:
             request = ScanRequest(
                 measurement=measurement, predicate=EVERY_SERIES, min_ns=MIN_NS, max_ns=MAX_NS, fields=list(fields)
             )
-            found += [_rows_of(piece) for piece in scan_shards([span.state for span in spans], request)]
+            size_bytes = 0
+            for piece in scan_shards([span.state for span in spans], request):
+                found.append(_rows_of(piece))
+                size_bytes += sum(map(column_bytes, piece.fields.values()))
+                if size_bytes > self._cache.max_entry_bytes:
+                    entry.is_too_large = True
+                    return
         if not found or any(column.type is not fields[key] for rows in found for key, column in rows.fields.items()):
             return
         if len(found) == 1:
@@ -362,7 +369,7 @@ class ShardSet:
 
     def _keep(self, entry: CachedMeasurement, block: MemoryBlock) -> None:
         assert self._cache is not None, "the entry is of a cache"
-        self._cache.keep_rows(entry, ScanSource(block, RunLookup(block.runs())))
+        self._cache.keep_rows(entry, ScanSource(block, RunLookup(block.runs())), block.size_bytes)
 
 
 def _rows_of(piece: Piece) -> Rows:

@@ -18,9 +18,6 @@ from dsdbd.storage.reading.joined_values import VALUE_BYTES, JoinedValues, joine
 from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.state import ShardState
 
-_MAX_BYTES = 128 << 20
-"""Some seven million values; those of a household in ten years are three. What does not fit is read measurement by
-measurement each time."""
 _FEW_BYTES = 4 << 20
 """So many are joined in less time than one measurement is found in each of thousands of shards."""
 _FIRST_REST_S = 0.05
@@ -83,7 +80,7 @@ class JoinedShards:
 class ValueCache:
     """The joined values that were used last; any thread may call every method."""
 
-    def __init__(self, max_bytes: int = _MAX_BYTES) -> None:
+    def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
         self._lock = threading.Lock()
         self._joining = threading.Lock()
@@ -146,6 +143,15 @@ class ValueCache:
             thread = self._thread
         if thread is not None:
             thread.join()
+
+    def size_bytes(self) -> int:
+        """Return the memory of the cached tables."""
+        return _joined_bytes(self._tables)
+
+    def shrink(self) -> None:
+        """Evict the older half of the tables."""
+        with self._lock:
+            self._tables = self._tables[(len(self._tables) + 1) // 2 :]
 
     def keep_current(self, catalogs: Mapping[int, SeriesCatalog]) -> None:
         """Forget the tables of shards that were removed or moved to another catalog. ``catalogs``: by shard ID."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from functools import cached_property
 
 import msgspec
 import numpy as np
@@ -41,7 +42,7 @@ class ScanSource(msgspec.Struct, frozen=True):
     deletions: Sequence[DeletionMask] = ()
 
 
-class BlockReader(msgspec.Struct, frozen=True):
+class BlockReader(msgspec.Struct, frozen=True, dict=True):
     """Reads rows of several blocks, ``sources``; every method may raise DamagedBlock and OSError.
 
     Those of one shard stand oldest first. ``types``: fields to read. ``min_ns``, ``max_ns``: inclusive times of the
@@ -54,10 +55,11 @@ class BlockReader(msgspec.Struct, frozen=True):
     max_ns: int
     limits: Limits = Limits()
 
-    @property
+    @cached_property
     def piece_rows(self) -> int:
         """Number of rows that are read at once."""
-        return self.limits.text_rows if FieldType.STRING in self.types.values() else self.limits.piece_rows
+        limit = self.limits.text_rows if FieldType.STRING in self.types.values() else self.limits.piece_rows
+        return min([limit, *(source.block.piece_rows for source in self.sources)])
 
     # --- cutting runs
 

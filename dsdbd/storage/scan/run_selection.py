@@ -263,6 +263,23 @@ def series_groups(parts: Sequence[RunSelection], series: int, rows: int) -> list
     return [group for group in groups if group]
 
 
+def time_groups(parts: Sequence[RunSelection], rows: int) -> list[list[RunSelection]]:
+    """Split parts into groups that share no timestamp. Each group but the last has at least ``rows`` rows.
+
+    The parts of a group remain in their order, on which the precedence of equal versions depends.
+    """
+    spans = sorted((int(part.first_ns.min()), int(part.last_ns.max()), at) for at, part in enumerate(parts))
+    groups: list[list[int]] = [[]]
+    group_rows, end_ns = 0, MIN_NS
+    for first_ns, last_ns, at in spans:
+        if group_rows >= rows and first_ns > end_ns:
+            groups.append([])
+            group_rows = 0
+        groups[-1].append(at)
+        group_rows, end_ns = group_rows + parts[at].rows(), max(end_ns, last_ns)
+    return [[parts[at] for at in sorted(group)] for group in groups]
+
+
 def in_series_order(parts: Sequence[RunSelection]) -> tuple[Int64s | None, Int64s, Int64s]:
     """Order by (position, time) of the rows of parts that were read one after another.
 

@@ -13,6 +13,7 @@ import numpy as np
 from msgspec.structs import replace
 
 from dsdbd.model.columns import Bools, Column, Int64s
+from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import Edge, Piece, SeriesSet
 from dsdbd.storage.blocks.rows import concat_fields, concat_rows, merge_versions, series_starts, sort_rows
 from dsdbd.storage.nonblocking import check_may_scan
@@ -28,6 +29,7 @@ from dsdbd.storage.scan.run_selection import (
     overlapping_series,
     select_runs,
     series_groups,
+    time_groups,
 )
 
 _ONE: Int64s = np.zeros(1, dtype=np.int64)
@@ -134,6 +136,16 @@ class Scan(msgspec.Struct, frozen=True):
     def _read_all(self, parts: Sequence[RunSelection]) -> Iterator[Piece]:
         limit = self.reader.piece_rows
         overlapping = overlapping_series(parts, len(self.series))
+        may_merge = overlapping is not None or any(self.reader.sources[part.source].deletions for part in parts)
+        if may_merge and sum(part.rows() for part in parts) > limit:
+            # A merge reads all of its blocks in turn, and would decode them repeatedly if they exceeded the cache.
+            for group in time_groups(parts, max(limit // 2, 1)):
+                yield from self._read_group(group, overlapping_series(group, len(self.series)))
+        else:
+            yield from self._read_group(parts, overlapping)
+
+    def _read_group(self, parts: Sequence[RunSelection], overlapping: Bools | None) -> Iterator[Piece]:
+        limit = self.reader.piece_rows
         rows = sum(part.rows() for part in parts)
         # Large parts are read one by one, and may then overlap where no row is the same.
         apart = overlapping is not None and rows >= self.reader.limits.join_rows * len(parts)
@@ -142,7 +154,7 @@ class Scan(msgspec.Struct, frozen=True):
             chosen = [part.where(to_merge[part.position]) for part in parts]
             parts = [part for part in (one.where(~to_merge[one.position]) for one in parts) if len(part)]
             # Up to twice as many rows are merged at once, and strings of one column must stay below 2 GiB.
-            most = max(1, limit // 2) if limit == self.reader.limits.text_rows else limit
+            most = max(1, limit // 2) if FieldType.STRING in self.reader.types.values() else limit
             for group in series_groups([part for part in chosen if len(part)], len(self.series), most):
                 yield from self._merged(group, most)
         joined: list[RunSelection] = []
@@ -297,17 +309,18 @@ class Scan(msgspec.Struct, frozen=True):
         return cut
 
 
-def with_first_pieces_together(pieces: Iterator[Piece]) -> Iterator[list[Piece]]:
-    """The first pieces together, up to about the rows of a large one, then each by itself.
+def with_first_pieces_together(pieces: Iterator[Piece], max_bytes: int) -> Iterator[list[Piece]]:
+    """The first pieces together, up to about the rows of a large one or ``max_bytes``, then each by itself.
 
     When damage is found until then, a new scan can begin without the file, because no piece was given yet.
     """
     first: list[Piece] = []
-    rows = 0
+    rows = size_bytes = 0
     for piece in pieces:
         first.append(piece)
         rows += len(piece)
-        if rows >= PIECE_ROWS:
+        size_bytes += piece.time_ns.nbytes + sum(column.values.nbytes for column in piece.fields.values())
+        if rows >= PIECE_ROWS or size_bytes >= max_bytes:
             yield first
             first = []
     if first:

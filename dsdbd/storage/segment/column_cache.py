@@ -49,10 +49,11 @@ class ColumnCache:
     the end once more, and the first new one is evicted, if it has been read. So a scan of more than fits finds a part
     of it the next time, where a plain queue would have evicted every column just before its use.
 
-    ``files``: open readers of the same files.
+    ``files``: open readers of the same files. ``piece_bytes``: as in StoreSettings.
     """
 
-    def __init__(self, max_bytes: int, max_files: int = 128) -> None:
+    def __init__(self, max_bytes: int, max_files: int = 128, piece_bytes: int = 64 << 20) -> None:
+        self.piece_bytes = piece_bytes
         self.files = OpenFiles(max_files)
         self._max_bytes = max_bytes
         self._lock = threading.Lock()
@@ -117,6 +118,18 @@ class ColumnCache:
             while self._new_bytes * _NEW_PARTS > self._max_bytes:
                 self._others.append(self._new.popleft())
                 self._new_bytes -= self._others[-1].size_bytes
+
+    def size_bytes(self) -> int:
+        """Return the memory of the cached columns."""
+        return self._bytes
+
+    def shrink(self) -> None:
+        """Evict half of the cache, and close the idle readers, whose parsed footers can be large."""
+        self.files.close_idle()
+        with self._lock:
+            goal_bytes = self._bytes // 2
+            while self._bytes > goal_bytes:
+                self._evict_one()
 
     def _evict_one(self) -> None:
         """Evict a column, or make one of the others the next to be evicted."""
@@ -216,6 +229,13 @@ class OpenFiles:
     def drop(self, file_id: int) -> None:
         """Close the idle readers of a file."""
         while (reader := self.take(file_id)) is not None:
+            reader.close()
+
+    def close_idle(self) -> None:
+        """Close all idle readers."""
+        with self._lock:
+            readers = [self._pop_oldest() for _ in range(len(self._idle))]
+        for reader in readers:
             reader.close()
 
     def __len__(self) -> int:

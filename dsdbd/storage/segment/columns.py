@@ -20,15 +20,14 @@ from dsdbd.storage.segment.format import NANOS, TIME
 
 SPAN_GROUPS = 16
 """Neighbouring row groups decoded in one call and cached as one array: a scan of them is a view, not a copy."""
-_SPAN_BYTES = 64 << 20
-"""Decoded bytes of all columns of one such call, unless a single row group has more."""
 _FEW_RANGES = 32
 """Up to so many ranges of rows are handled one by one, more all together."""
 
 
 def open_reader(path: Path, cache: ColumnCache, file_id: int) -> Any:
     """A Parquet reader for this thread alone, which gives it to ``cache.files`` after use."""
-    return cache.files.take(file_id) or pq.ParquetFile(path, page_checksum_verification=True)
+    # With pre-buffering, an idle reader would hold the compressed pages of its last read.
+    return cache.files.take(file_id) or pq.ParquetFile(path, page_checksum_verification=True, pre_buffer=False)
 
 
 class ColumnReader:
@@ -50,6 +49,9 @@ class ColumnReader:
         self._cache = cache
         self._id = file_id
         self._nanos = nanos
+        rows = self.bounds[-1]
+        self.piece_rows = max(rows * cache.piece_bytes // max(int(self.sizes_bytes.sum()), 1), rows // len(groups), 1)
+        """The rows that fit into a piece. Fewer rows than a row group has would be decoded repeatedly."""
 
     def groups_of(self, starts: Int64s, stops: Int64s) -> list[int]:
         """Row groups that hold rows of the ranges, ascending."""
@@ -184,8 +186,7 @@ class ColumnReader:
         for group in groups:
             size += int(self.sizes_bytes[group])
             # Spans begin at multiples, so that different reads of the same rows share cached columns.
-            joined = spans and spans[-1][-1] == group - 1 and group % SPAN_GROUPS and size <= _SPAN_BYTES
-            if joined:
+            if spans and spans[-1][-1] == group - 1 and group % SPAN_GROUPS and size <= self._cache.piece_bytes:
                 spans[-1].append(group)
             else:
                 spans.append([group])

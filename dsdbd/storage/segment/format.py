@@ -20,12 +20,10 @@ from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import readable_key
 from dsdbd.model.scan import TagColumn
 from dsdbd.model.string_dictionary import StringDictionary
+from dsdbd.storage.settings import StoreSettings
 
 ROW_GROUP_ROWS = 16_384
 """A row group ends at the first series that starts behind this many rows; a longer series has groups of its own."""
-ROW_GROUP_BYTES = 32 << 20
-"""Most decoded numbers, and most text, of a row group: wide rows make short groups, of which a merge can keep many in
-memory. A single row may exceed it."""
 
 FORMAT = 3
 FIRST_FORMAT = 2
@@ -47,6 +45,7 @@ class SegmentLayout(msgspec.Struct, frozen=True):
 
     file_format: int = FORMAT
     measurement_fields: Collection[str] = ()
+    row_group_bytes: int = StoreSettings().row_group_bytes
 
 
 DEFAULT_LAYOUT = SegmentLayout()

@@ -232,6 +232,11 @@ class Segment:
         """First rows of the spans of row groups that are decoded together."""
         return self._columns.starts[:-1:SPAN_GROUPS]
 
+    @property
+    def piece_rows(self) -> int:
+        """The maximum number of rows to read at a time."""
+        return self._columns.piece_rows
+
     # --- rows
 
     def prepare(self, starts: Int64s, stops: Int64s, fields: Sequence[str]) -> None:

@@ -298,7 +298,7 @@ class SharedSegment:
             yield [column.values for column in columns]
 
     def _read_groups(self, groups: Sequence[int]) -> list[list[Column]]:
-        with pq.ParquetFile(self.path, page_checksum_verification=True) as reader:
+        with pq.ParquetFile(self.path, page_checksum_verification=True, pre_buffer=False) as reader:
             return [self._read_group(reader, group) for group in groups]
 
     def _read_group(self, reader: Any, group: int) -> list[Column]:

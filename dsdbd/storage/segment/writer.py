@@ -22,7 +22,6 @@ from dsdbd.storage.segment.format import (
     FIRST_FORMAT,
     METADATA_KEY,
     NANOS,
-    ROW_GROUP_BYTES,
     TIME,
     VERSION,
     RunTableLocation,
@@ -92,6 +91,7 @@ class SegmentWriter:
     ) -> None:
         self.rows = 0
         self._format = layout.file_format
+        self._group_bytes = layout.row_group_bytes
         self._nanos = False
         self._measurement = series.measurement
         self._types = {key: types[key] for key in sorted(types)}
@@ -206,17 +206,20 @@ class SegmentWriter:
             return
         starts = series_starts(rows.series)
         at = 0
-        while at < len(rows) and (end := group_end(starts, at, len(rows), final=final)) is not None:
-            end = self._bounded_by_bytes(rows, at, end)
+        while at < len(rows):
+            full_end = group_end(starts, at, len(rows), final=final)
+            end = self._bounded_by_bytes(rows, at, len(rows) if full_end is None else full_end)
+            if full_end is None and end == len(rows):
+                break
             self._write_group(rows.slice(at, end))
             at = end
         self._pending = rows.slice(at, len(rows)) if at < len(rows) else None
 
     def _bounded_by_bytes(self, rows: Rows, at: int, end: int) -> int:
         """An earlier end where rows are so wide that many such row groups would not fit into memory."""
-        end = min(end, at + max(1, ROW_GROUP_BYTES // (8 * (len(self._types) + 2))))
+        end = min(end, at + max(1, self._group_bytes // (8 * (len(self._types) + 2))))
         texts = [column.values for column in rows.fields.values() if column.type is FieldType.STRING]
-        while end - at > 1 and sum(values.slice(at, end - at).nbytes for values in texts) > ROW_GROUP_BYTES:
+        while end - at > 1 and sum(values.slice(at, end - at).nbytes for values in texts) > self._group_bytes:
             end = at + (end - at) // 2
         return end
 

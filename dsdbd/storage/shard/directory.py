@@ -309,7 +309,7 @@ class ShardDirectory:
 
     def layout(self, fields: Collection[str]) -> SegmentLayout:
         """Layout of a new segment; ``fields``: all of the measurement."""
-        return SegmentLayout(self._resources.file_format(), fields)
+        return SegmentLayout(self._resources.file_format(), fields, self._resources.settings.row_group_bytes)
 
     def write(
         self, directory: Path, order: Int64s, series: SeriesSet, rows: Rows, number: int, fields: Collection[str]

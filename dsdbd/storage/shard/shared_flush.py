@@ -29,8 +29,11 @@ _MANY_COLUMNS = 1_000
 """A file of its own has a column for each field and tag key. For more tag keys, or fields of a few rows, that takes
 many times as long as a shared file, which has a row for each value and names each series."""
 _FEW_ROWS = 32
-_PORTION = 1 << 20
-"""About so many values are in memory at a time."""
+_PORTION_VALUE_BYTES = 256
+"""The memory that a value needs, with its copies, while a portion of a shared segment is written."""
+_LONG_STRING_BYTES = 256
+_MAX_LONG_STRINGS = 64
+"""Shared segments and their caches are sized by value counts, so that more long strings need a dedicated file."""
 
 
 class SharedFlusher:
@@ -38,6 +41,7 @@ class SharedFlusher:
 
     def __init__(self, state: ShardState) -> None:
         self._state = state
+        self._portion_values = max(state.settings.merge_memory_bytes // _PORTION_VALUE_BYTES, _FEW_ROWS)
 
     def with_own_files(self, head: Head) -> list[str]:
         """Measurements of a head whose rows go to files of their own: those that have some, or many values.
@@ -49,11 +53,16 @@ class SharedFlusher:
         with state.lock:
             parts = head.values.parts()
         in_head = np.zeros(numbers.measurement_count, np.int64)
+        text_bytes = np.zeros_like(in_head)
         for part in parts:
-            in_head += _count(numbers.measurements_of(part.fields), None, len(in_head))
+            measurements = numbers.measurements_of(part.fields)
+            in_head += _count(measurements, None, len(in_head))
+            if len(part.texts):
+                text_bytes += _count(measurements, part.text_lengths(), len(in_head))
         with state.lock:
             for name, table in head.dense.items():
                 in_head[numbers.measurement(name)] += table.values
+                text_bytes[numbers.measurement(name)] += table.text_bytes
             counts = in_head.copy()
             for file in state.shared:
                 measurements = numbers.measurements_of(fields_of(file.columns))
@@ -63,6 +72,7 @@ class SharedFlusher:
                     counts[numbers.measurement(name)] = np.iinfo(np.int64).max
             held = np.flatnonzero(in_head)
             is_large = (counts[held] > most) | (in_head[held] > _MANY)
+            is_large |= text_bytes[held] > _LONG_STRING_BYTES * np.maximum(in_head[held], _MAX_LONG_STRINGS)
             large = [numbers.measurement_name(place) for place in held[is_large].tolist()]
             if len(large) == len(held) - 1 and not state.shared:
                 large = [numbers.measurement_name(place) for place in held.tolist()]
@@ -122,7 +132,8 @@ class SharedFlusher:
         with state.lock:
             for name, one in state.made.items():
                 values = sum(segment.rows * len(segment.fields) for segment in one.segments)
-                if 0 < values <= most and total + values <= _PORTION:
+                has_long_strings = sum(segment.memory_bytes for segment in one.segments) > _LONG_STRING_BYTES * values
+                if 0 < values <= most and not has_long_strings and total + values <= self._portion_values:
                     names.append(name)
                     total += values
         return names, total
@@ -216,7 +227,7 @@ class SharedFlusher:
             return
         bounds = np.array([new.bounds(fields), *(file.bounds_of(fields) for file in files)], np.int64)
         counts = (bounds[:, :, 1] - bounds[:, :, 0]).sum(axis=0)
-        portion_of = np.cumsum(counts) // _PORTION
+        portion_of = np.cumsum(counts) // self._portion_values
         for portion in np.unique(portion_of).tolist():
             first, last = portion_of.searchsorted([portion, portion + 1]).tolist()
             parts = [_read(file, bounds[at, first:last]) for at, file in enumerate(files, 1)] + [

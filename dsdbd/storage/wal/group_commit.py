@@ -89,7 +89,7 @@ class GroupCommit:
                 raise ShardUnavailable(f"storage does not take writes: {reason}")
             if pending.batch is not None:
                 too_many = self._queue and self.queue_bytes + size > self._settings.queue_max_bytes
-                if too_many or head_bytes + self.queue_bytes > self._settings.head_hard_bytes:
+                if too_many or (head_bytes and head_bytes + self.queue_bytes > self._settings.head_hard_bytes):
                     return False
             self._queue.append(pending)
             self.queue_bytes += size

@@ -12,6 +12,7 @@ import pytest
 from dsdbd.config import load_config
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.sql.execution.worker_pool import WorkerPool
+from dsdbd.system.memory_budget import MemoryBudget
 from tests.live.coordinator.test_running_queries import Stalled
 from tests.live.daemons import Daemon, wait_until
 from tests.live.sql.workers import (
@@ -173,7 +174,9 @@ def test_idle_workers_are_released(tmp_path):
 
     async def use_once():
         before = set(workers(os.getpid()))
-        lease = await WorkerPool(lambda: config, idle_timeout_s=0.01).acquire(None, None, Cancellation())
+        lease = await WorkerPool(lambda: config, MemoryBudget(), idle_timeout_s=0.01).acquire(
+            None, None, Cancellation()
+        )
         (pid,) = set(workers(os.getpid())) - before
         lease.release()
         await asyncio.to_thread(wait_until, lambda: process_fields(pid) is None, "the worker has exited")

@@ -13,6 +13,7 @@ from dsdbd.config import load_config
 from dsdbd.sql.execution.worker_setup import WorkerSetups
 from dsdbd.sql.protocol import FunctionsSource, Ready
 from dsdbd.sql.worker.functions import add_functions, load_functions
+from dsdbd.system.memory_budget import MemoryBudget
 
 FILE = """
 {future}
@@ -80,7 +81,7 @@ def test_a_mistake_is_told(tmp_path: Path, text: str, problem: str) -> None:
 def test_previous_version_is_used_after_a_load_error(tmp_path: Path) -> None:
     path = tmp_path / "functions.py"
     config = load_config(None, {}, base=str(tmp_path))
-    config, setups = replace(config, sql=replace(config.sql, functions_file=path)), WorkerSetups()
+    config, setups = replace(config, sql=replace(config.sql, functions_file=path)), WorkerSetups(MemoryBudget())
 
     def start_worker(config):
         setup = setups.next_setup(config)

@@ -88,7 +88,6 @@ def test_merging_files_equals_folding_their_rows(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, made: list[list[tuple]], group_rows: int
 ) -> None:
     monkeypatch.setattr("dsdbd.storage.segment.format.ROW_GROUP_ROWS", group_rows)
-    monkeypatch.setattr("dsdbd.storage.compaction.merge._REFILL_ROWS", group_rows)
     segments = [write(tmp_path / f"{at}.parquet", rows_of(one), at) for at, one in enumerate(made)]
     parts = [everything(segment) for segment in segments]
     expected = fold_for_storage(sort_rows(concat_rows(parts, dict(schema_of(segments)))))

@@ -54,7 +54,7 @@ def ids(found: tuple[list[JoinedShards], list[ShardSpan]]) -> tuple[list[list[in
 
 
 def test_a_shard_that_changed_is_read_again_alone(store: Store) -> None:
-    cache = ValueCache()
+    cache = ValueCache(max_bytes=1 << 30)
     assert ids(cache.find(spans_of(store), SHARDS + 1)) == ([], [1, 2, 3, 4, 5, 6])
     assert ids(cache.find(spans_of(store), 1)) == ([[1, 2, 3, 4, 5, 6]], [])
     put(store, 9, [("b", 4 * WIDTH + 50, {"f": 2.0})], ShardKey("db", "autogen", 4))
@@ -65,7 +65,7 @@ def test_a_shard_that_changed_is_read_again_alone(store: Store) -> None:
 
 
 def test_a_question_about_some_times_gets_the_values_of_these(store: Store) -> None:
-    cache = ValueCache()
+    cache = ValueCache(max_bytes=1 << 30)
     cache.find(spans_of(store), 1)
     tables, missing = cache.find(spans_of(store, 5), SHARDS)
     assert ids((tables, missing)) == ([[5, 6]], [])
@@ -86,12 +86,12 @@ def test_the_newest_shards_are_joined_when_there_is_no_room_for_all(store: Store
 def test_a_question_about_one_measurement_does_not_wait_for_many_values(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cache = ValueCache()
+    cache = ValueCache(max_bytes=1 << 30)
     *found, is_joining = cache.find_soon(spans_of(store), 4)
     assert not is_joining
     assert ids((found[0], found[1])) == ([[1, 2, 3, 4, 5, 6]], [])
     monkeypatch.setattr("dsdbd.storage.reading.value_cache._FEW_BYTES", 0)
-    cache = ValueCache()
+    cache = ValueCache(max_bytes=1 << 30)
     *found, is_joining = cache.find_soon(spans_of(store), 4)
     assert is_joining
     assert ids((found[0], found[1])) == ([], [1, 2, 3, 4, 5, 6])
@@ -107,7 +107,7 @@ def test_shards_that_were_never_read_count_with_all_their_values(
         put(store, 9, [("a", shard_id * WIDTH, {"f": 1.0})], ShardKey("db", "autogen", shard_id), "n")
     store.flush()
     monkeypatch.setattr("dsdbd.storage.reading.value_cache._FEW_BYTES", SHARDS * 10 * VALUE_BYTES)
-    cache = ValueCache()
+    cache = ValueCache(max_bytes=1 << 30)
     *_, is_joining = cache.find_soon(unopened(store), 4)
     assert is_joining
     cache.close()
@@ -117,5 +117,5 @@ def test_a_question_about_some_times_opens_the_shards_of_these(store: Store) -> 
     store.flush()
     spans = unopened(store)
     request = ScanRequest(measurement="m", predicate=EVERY_SERIES, min_ns=3 * WIDTH, max_ns=5 * WIDTH - 1, fields=["f"])
-    assert sum(map(len, ShardSet(spans, MeasurementCache()).scan(request))) == 20
+    assert sum(map(len, ShardSet(spans, MeasurementCache(StoreSettings())).scan(request))) == 20
     assert [span.shard_id for span in spans if span.state.loaded] == [3, 4]

@@ -332,11 +332,10 @@ def test_thorough_files_are_smaller_where_values_have_few_digits(tmp_path: Path)
     assert small["counter"] == quick["counter"]
 
 
-def test_long_texts_make_short_row_groups(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("dsdbd.storage.segment.writer.ROW_GROUP_BYTES", 10_000)
+def test_long_texts_make_short_row_groups(tmp_path: Path) -> None:
     texts = Column(FieldType.STRING, pa.array(["x" * 3_000] * 20 + ["y" * 30_000] + ["z"] * 20))
     rows = Rows(np.zeros(41, dtype=np.int64), np.arange(41), np.ones(41, dtype=np.int64), {"s": texts})
-    write_segment(tmp_path / "1.parquet", sample_series(1), rows)
+    write_segment(tmp_path / "1.parquet", sample_series(1), rows, SegmentLayout(row_group_bytes=10_000))
     groups = pq.read_metadata(tmp_path / "1.parquet")
     assert groups.num_row_groups > 7
     assert_equal_columns(open_sample(tmp_path / "1.parquet").column("s", *ranges((0, 41))), texts)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from dsdbd.limits import MAX_CACHED_LISTINGS, SMALL_ANSWER_CELLS
 from dsdbd.meta.state import lookups
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
+from dsdbd.system.memory_budget import Share
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -58,6 +59,8 @@ class KeptListings:
         self._node = node
         self._shards = shards
         self._kept: OrderedDict[tuple[ast_show.SchemaStatement, Sequence[ShowScope]], _Kept] = OrderedDict()
+        self._max_bytes = min(_MOST_BYTES, node.memory.limit_bytes(Share.CACHES, 0.05) // MAX_CACHED_LISTINGS)
+        node.memory.track(Share.CACHES, lambda: sum(_size_bytes(one.rows) for one in list(self._kept.values())))
 
     def shards(self, scopes: Sequence[ShowScope]) -> ShownShards | None:
         """The shards that the scopes are about; None where one cannot be read on this node. Raises NotFound."""
@@ -90,12 +93,12 @@ class KeptListings:
         rows: list[SeriesRows | SeriesBlock],
     ) -> None:
         """Keep an answer that is small, and the same at any time."""
-        if getattr(statement, "condition", None) is None and _is_small(rows):
+        is_small = sum(map(len, rows)) <= _MOST_ROWS and _size_bytes(rows) <= self._max_bytes
+        if getattr(statement, "condition", None) is None and is_small:
             self._kept[statement, scopes] = _Kept(shards.state, shards.changes, rows)
             while len(self._kept) > MAX_CACHED_LISTINGS:
                 self._kept.popitem(last=False)
 
 
-def _is_small(rows: list[SeriesRows | SeriesBlock]) -> bool:
-    size_bytes: int = sum(column.values.nbytes for one in rows for column in one.data)
-    return sum(map(len, rows)) <= _MOST_ROWS and size_bytes <= _MOST_BYTES
+def _size_bytes(rows: list[SeriesRows | SeriesBlock]) -> int:
+    return sum(column.values.nbytes for one in rows for column in one.data)

@@ -31,6 +31,7 @@ from dsdbd.http.server.streaming import STREAMING
 from dsdbd.influxql import parse
 from dsdbd.limits import MAX_ASYNC_QUERIES, MAX_MSGPACK_BYTES_HELD
 from dsdbd.query import AnswerPart, QueryCancelled
+from dsdbd.system.memory_budget import Share
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
@@ -64,8 +65,9 @@ class QueryHandler:
         self._runner = StatementRunner(services, catch_up)
         self._catch_up = catch_up
         self._auth = auth
-        self._login = FormLogin(auth)
+        self._login = FormLogin(auth, self._node.memory)
         self._msgpack_bytes = ByteBudget(MAX_MSGPACK_BYTES_HELD, "answers in MessagePack")
+        self._msgpack_bytes.fit_into(services.node.memory, Share.QUERIES)
         self._async_tasks: set[asyncio.Task[None]] = set()
 
     async def __call__(self, request: web.Request) -> web.StreamResponse:

@@ -10,7 +10,7 @@ from prometheus_client import PROCESS_COLLECTOR, generate_latest
 from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, choose_encoder
 from prometheus_client.registry import Collector
 
-from dsdbd.http.api.metrics import cluster, inputs, node, replicas, requests, storage
+from dsdbd.http.api.metrics import cluster, inputs, memory, node, replicas, requests, storage
 from dsdbd.http.api.metrics.released_names import released_families
 from dsdbd.http.server.request_metrics import REQUESTS
 
@@ -73,6 +73,7 @@ def _of_figures(services: Services, figures: Sequence[Figures], *, names: bool) 
     """Metrics made of figures that do not change any more. Any thread may do it."""
     counted = {one.name: one.values for one in figures if not one.tags}
     peers = _by_tag(figures, "peer", "peer")
+    yield from memory.memory_families(services.node.memory)
     yield from requests.request_families(counted["httpd"])
     yield from requests.write_families(counted["write"])
     yield from requests.query_families(counted["queryExecutor"])

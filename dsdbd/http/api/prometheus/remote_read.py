@@ -22,6 +22,7 @@ from dsdbd.inputs.prometheus.read_response import QueryResult, encode_response
 from dsdbd.limits import MAX_REMOTE_READ_BYTES, MAX_REMOTE_READ_BYTES_HELD
 from dsdbd.meta.state import lookups
 from dsdbd.query.tables.series_rows import iterate_series
+from dsdbd.system.memory_budget import Share
 
 if TYPE_CHECKING:
     from dsdbd.cluster.load.byte_budget import Hold
@@ -42,6 +43,7 @@ class RemoteReadHandler:
         self._auth = auth
         self._catch_up = catch_up
         self._answers = ByteBudget(MAX_REMOTE_READ_BYTES_HELD, "answers for Prometheus")
+        self._answers.fit_into(services.node.memory, Share.QUERIES)
 
     async def __call__(self, request: web.Request) -> web.StreamResponse:
         """Answer with raw samples, whatever other forms the request accepts."""

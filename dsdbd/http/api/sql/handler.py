@@ -57,7 +57,7 @@ class SqlHandler:
         self._reader = services.reader
         self._engine = engine
         self._auth = auth
-        self._login = FormLogin(auth)
+        self._login = FormLogin(auth, self._node.memory)
         self._catch_up = catch_up
 
     async def __call__(self, request: web.Request) -> web.StreamResponse:

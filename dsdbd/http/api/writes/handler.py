@@ -9,11 +9,12 @@ from msgspec.structs import replace
 
 from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.coordinator.writes.consistency import client_error
-from dsdbd.errors import DSDBError, NotFound, RequestError
+from dsdbd.errors import BodyTooLarge, DSDBError, NotFound, RequestError
 from dsdbd.http.api.writes.formats import BodyFormat
 from dsdbd.http.server.request_body import GZIP_MAGIC, read_body, unpack
 from dsdbd.inputs.intake import INLINE_BYTES
 from dsdbd.limits import MAX_WRITE_BYTES_HELD
+from dsdbd.system.memory_budget import Share
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
@@ -57,6 +58,22 @@ class WriteHandler:
         self._catch_up = catch_up
         self._auth = auth
         self.bodies = ByteBudget(MAX_WRITE_BYTES_HELD, "points that are being written")
+        self.bodies.fit_into(node.memory, Share.REQUESTS)
+        self._fitting_body_bytes = node.memory.limit_bytes(Share.REQUESTS, 0.5)
+
+    def max_body_bytes(self) -> int:
+        """Return ``[http] max-body-size``, or less if the memory budget cannot hold the points of such a body."""
+        return min(self._node.config.http.max_body_size_bytes, self._fitting_body_bytes)
+
+    def explain(self, error: DSDBError) -> DSDBError:
+        """Return the error of a write, with the reason added if the memory budget has reduced the body size limit."""
+        if not isinstance(error, BodyTooLarge) or self._node.config.http.max_body_size_bytes <= self.max_body_bytes():
+            return error
+        memory = self._node.memory
+        return BodyTooLarge(
+            f"{error.message}: with a memory budget of {memory.total_bytes >> 20} MiB ({memory.source}), this node "
+            f"accepts at most {self.max_body_bytes()} bytes per request; send smaller batches"
+        )
 
     def serve(self, body_format: BodyFormat) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
         """The handler of a route that takes points in this format."""
@@ -66,7 +83,7 @@ class WriteHandler:
                 return await self._store(request, body_format)
             except DSDBError as error:
                 # With a status by which clients decide rightly whether to send the points again.
-                return body_format.refuse(request, client_error(error))
+                return body_format.refuse(request, client_error(self.explain(error)))
 
         return handler
 
@@ -85,7 +102,7 @@ class WriteHandler:
         self._auth.authorize_write(user, database)
         target = body_format.target(params)
         with self.bodies.held() as hold:
-            body = await read_body(request, self._node.config.http.max_body_size_bytes, hold, body_format.packed)
+            body = await read_body(request, self.max_body_bytes(), hold, body_format.packed)
             try:
                 sender = user or request.remote or NO_ADDRESS
                 parsed, dropped = await self.store_good(body, target, sender, body_format, request.content_type)
@@ -125,7 +142,7 @@ class WriteHandler:
         def read(now_ns: int) -> Parsed:
             plain = body
             if is_packed:
-                plain = unpack(body, self._node.config.http.max_body_size_bytes)
+                plain = unpack(body, self.max_body_bytes())
             parsed = body_format.read(plain, content_type, target, now_ns)
             if not target.stores_rest and (parsed.errors or parsed.conflicts):
                 return replace(parsed, points=(), rows=0)

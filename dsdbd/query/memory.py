@@ -1,0 +1,82 @@
+"""QueryMemory: lets queries reserve memory for intermediate results, within the node's memory budget."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from typing import TypeVar
+
+from dsdbd.errors import RequestError
+from dsdbd.limits import MAX_SLICE_BYTES
+from dsdbd.system.memory_budget import MemoryBudget, Share
+
+_Result = TypeVar("_Result")
+_COPIES = 4
+"""Concatenating, sorting and encoding intermediate results needs this many times their size."""
+_UNCOUNTED_BYTES = 256 << 10
+"""Smaller results need no reservation, so that small queries and DELETE work while the budget is exhausted."""
+
+
+class QueryMemory:
+    """The reservations of the query threads of one node.
+
+    A reservation lasts until the thread's call returns. The memory of its result is part of the measured memory then.
+    """
+
+    def __init__(self, budget: MemoryBudget) -> None:
+        self._budget = budget
+        self._reserved_bytes: dict[int, int] = {}
+        # A query may borrow the memory of the shares that can be released on demand.
+        self._limit_bytes = sum(map(budget.limit_bytes, (Share.QUERIES, Share.CACHES, Share.SQL)))
+        self.slice_bytes = min(MAX_SLICE_BYTES, budget.limit_bytes(Share.QUERIES, 1 / (2 * _COPIES)))
+        budget.track(Share.QUERIES, self._total_bytes)
+
+    def run(self, function: Callable[[], _Result]) -> _Result:
+        """Call a function that may use ``reserve``."""
+        _thread.memory = self
+        try:
+            return function()
+        finally:
+            _thread.memory = None
+            self._reserved_bytes.pop(threading.get_ident(), None)
+
+    def reserve(self, size_bytes: int) -> None:
+        """Grow the reservation of this thread. Raises RequestError if it can never fit, Overloaded if not now."""
+        thread = threading.get_ident()
+        if size_bytes <= self._reserved_bytes.get(thread, 0):
+            return
+        if size_bytes > self._limit_bytes:
+            raise RequestError(
+                f"the query needs more than {self._limit_bytes >> 20} MiB, the maximum within this node's memory "
+                f"budget of {self._budget.total_bytes >> 20} MiB ({self._budget.source}); select a shorter time "
+                "range or fewer series, use a longer GROUP BY interval, or give the node more memory"
+            )
+        self._reserved_bytes[thread] = size_bytes
+        # The results that the thread holds are measured already.
+        if not self._budget.has_room(self._total_bytes() * (_COPIES - 1) // _COPIES):
+            del self._reserved_bytes[thread]
+            raise self._budget.rejection("the query was cancelled")
+
+    def _total_bytes(self) -> int:
+        return sum(list(self._reserved_bytes.values()))
+
+
+class _Thread(threading.local):
+    memory: QueryMemory | None = None
+
+
+_thread = _Thread()
+
+
+def reserve(result_bytes: int) -> None:
+    """Reserve the memory for processing intermediate results of this size. Raises RequestError, Overloaded.
+
+    Outside ``QueryMemory.run`` this has no effect: only small queries run there.
+    """
+    if result_bytes > _UNCOUNTED_BYTES and _thread.memory is not None:
+        _thread.memory.reserve(result_bytes * _COPIES)
+
+
+def slice_bytes() -> int:
+    """Return the size above which a slice of a result is requested again in smaller slices."""
+    return MAX_SLICE_BYTES if _thread.memory is None else _thread.memory.slice_bytes
