@@ -82,6 +82,12 @@ def test_import_equals_the_killed_node(cluster: Cluster, target: Daemon, seed: i
     node.start()
     node.rows("DELETE FROM large WHERE time >= 10 AND time < 19990", db="d")
     _change_randomly(node, rng, 30)
+    if not release:
+        # The WAL keeps the rows of a removed shard, followed by a record that voids them.
+        node.rows("CREATE DATABASE gone")
+        write(node, "m v=1 1", "gone")
+        node.rows("DROP DATABASE gone NOW")
+        wait_until(lambda: "files of dropped shards removed" in node.log, "the shard is removed")
     write(node, f"only_in_wal v=1 {100 * DAY_NS}")
     expected = points(node)
     node.kill()
@@ -95,6 +101,7 @@ def test_import_equals_the_killed_node(cluster: Cluster, target: Daemon, seed: i
 
     assert "incomplete record" in output
     assert points(target) == expected
+    assert target.rows("SHOW DATABASES") == [["d"]]
     assert "Total: 0 rows added" in run_import(target, node.root)
     assert file_contents(node.root) == files
 
