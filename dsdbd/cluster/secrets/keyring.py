@@ -152,8 +152,9 @@ class Keyring:
         if self._coordinating:
             raise MembershipRefused(f"the cluster secret is being changed already, by {here}; one renewal is enough")
         file = config.cluster_file
-        has_secret = file is not None and await asyncio.to_thread(current_file_secret, file)
-        return StepResponse(self._process, str(file.path) if file and has_secret else "", str(secret_file))
+        if file is None or not await asyncio.to_thread(current_file_secret, file):
+            return StepResponse(self._process)
+        return StepResponse(self._process, str(file.path), str(secret_file))
 
     async def _change(self, request: StepRequest) -> None:
         node = self._node

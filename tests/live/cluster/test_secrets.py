@@ -345,3 +345,26 @@ def test_a_renewal_reports_the_stale_cluster_file(cluster: Cluster, capsys: pyte
     cluster.wait_servers(2)
     write_file(renewed.strip())
     assert b"the file is stale" not in first.get("/health").body
+
+
+def test_a_node_without_a_vote_is_invited_back_by_an_earlier_version(cluster: Cluster, tmp_path: Path) -> None:
+    voter = add_with_secret(cluster, **released_environ(tmp_path / "released", "0.2.0")).start()
+    node = add_with_secret(cluster)
+    node.settings = {**node.settings, "meta": ["enabled = false"]}
+    node.environ = {"DSDB_CLUSTER_ENCRYPTION": "always"}
+    node.start().stop()
+    store_secrets(node.root / "meta", [NEW])
+    node.start(wait=False)
+
+    def is_rejected() -> bool:
+        try:
+            return b"secret is rejected" in node.get("/ready").body
+        except OSError:
+            return False
+
+    wait_until(is_rejected, "the node reports that its secret is rejected")
+    assert voter.get("/ready").status == 200
+    node.stop()
+    node.arguments = invitation(voter)
+    node.start()
+    assert accepted_by(node) == {OLD}
