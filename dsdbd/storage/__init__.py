@@ -13,6 +13,8 @@ So the newest value wins in whatever order writes arrive, and replicas can compa
 deletion is a tombstone with a version: it hides older rows from scans at once, whenever they arrive, and flushes and
 merges leave them out.
 
+A catalog only grows. To release series, shards move to a new catalog (``index_release``, ``shard.generations``).
+
 A damaged file stops no start: it is moved to ``corrupt/`` beside it and named in ``/health``, and the rest is served.
 """
 

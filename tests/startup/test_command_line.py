@@ -111,7 +111,7 @@ def test_config_warns_of_what_the_daemon_warns_of(tmp_path: Path) -> None:
     path.write_text('[data]\nindex-version = "tsi1"\n')
     environ = {"HOME": "/home/u", "DSDB_AUTH_ENABLED": "true"}
     assert run_config(parse(["config", "-config", str(path)]), environ)[1].splitlines() == [
-        f"setting has no effect: [data] index-version, {path}:2, the index needs no limit and no choice",
+        f"setting has no effect: [data] index-version, {path}:2, the series index needs no tuning",
         "environment variable names no setting: DSDB_AUTH_ENABLED, DSDB_HTTP_AUTH_ENABLED",
     ]
 

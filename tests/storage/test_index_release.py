@@ -164,6 +164,20 @@ def test_only_the_current_state_quarantines_a_file(store: Store) -> None:
     assert store.shard(1).damages == 1
 
 
+def test_measurements_with_many_series_keys_get_their_own_files(tmp_path: Path) -> None:
+    store = open_store(tmp_path, merge_memory_bytes=100_000)
+    try:
+        for name, count in {"many": 200, "some": 100, "few": 2}.items():
+            put(store, 1, pods("a", count), measurement=name)
+        store.flush()
+        shard = store.shard(1)
+        shard.merge(full=True)
+        assert [segment.measurement for segment in shard.state.segments()] == ["many"]
+        assert [len(scan(shard, name)) for name in ("many", "some", "few")] == [200, 100, 2]
+    finally:
+        store.close()
+
+
 class History:
     """Every content that each measurement of each shard has had. The last one can still be on its way."""
 

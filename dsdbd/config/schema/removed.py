@@ -5,7 +5,8 @@ from __future__ import annotations
 _LOG = "[logging] level says what is logged"
 _PROFILES = "there are no pages with profiles"
 _OLD_ENGINE = "it belongs to an older storage engine"
-_INDEX = "the index needs no limit and no choice"
+_INDEX = "the series index needs no tuning"
+_SERIES_LIMIT = "to limit the number of series, set [data] series-limit"
 _RESAMPLE = "RESAMPLE in the statement replaces it"
 _QUEUE = "a write that finds no room is refused and repeated by the client"
 _SOCKET = "the API listens on TCP only"
@@ -33,7 +34,8 @@ WITHOUT_EFFECT: dict[str, dict[str, str]] = {
     | _all(_OLD_ENGINE, "wal-partition-size-threshold wal-enable-logging")
     | _all(_NONE, "engine max-points-per-block aggressive-points-per-block compact-throughput-burst")
     | _all(_NONE, "max-concurrent-compactions max-concurrent-deletes tsm-use-madv-willneed tar-stream-buffer-size")
-    | _all(_INDEX, "index-version max-series-per-database max-values-per-tag max-index-log-file-size")
+    | _all(_INDEX, "index-version max-index-log-file-size")
+    | _all(_SERIES_LIMIT, "max-series-per-database max-values-per-tag")
     | _all(_INDEX, "series-id-set-cache-size series-id-set-cache-max-size series-id-set-cache-target-hit-rate")
     | _all(_INDEX, "series-id-set-cache-shrink-conservatism series-file-max-concurrent-snapshot-compactions")
     | _all(_NONE, "ingress-metric-by-measurement-enabled ingress-metric-by-login-enabled strict-error-handling")

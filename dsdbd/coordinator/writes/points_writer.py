@@ -352,6 +352,9 @@ class PointsWriter:
             # Before new fields are registered, so that rejected points leave nothing in the metadata.
             points, rejected = await self.admission.filter(database, policy, points)
             dropped += rejected
+        if is_new and not is_ready:
+            points, rejected = await self.admission.filter_new_fields(database, policy, points)
+            dropped += rejected
         if not is_ready:
             points, conflicting = await self._field_types.settle(database, policy, points, is_copy=is_copy)
             dropped += conflicting

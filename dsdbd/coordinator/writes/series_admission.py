@@ -21,11 +21,13 @@ from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.shard_map import key_of
 from dsdbd.coordinator.writes.field_types import DroppedPoints, filter_rows
 from dsdbd.coordinator.writes.offload import run_or_offload
+from dsdbd.coordinator.writes.schema_size import SchemaSize
 from dsdbd.coordinator.writes.shard_mapper import split_by_shard
 from dsdbd.decoding import decode_msgpack
 from dsdbd.errors import DSDBError, Overloaded, RequestError, ShardUnavailable
 from dsdbd.meta.state import lookups
 from dsdbd.model.samples import Samples, count_rows
+from dsdbd.system.memory_budget import Share
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -42,6 +44,8 @@ PATH = "/internal/read/series"
 LIMIT, MEMORY = "series_limit", "memory"
 """The causes of a rejection, as the metrics label them."""
 _SHOWN_KEY_BYTES = 200
+_SCHEMA_FRACTION = 0.5
+"""The limit of the names in the metadata, relative to the memory for the series index."""
 
 
 class SeriesRequest(msgspec.Struct, frozen=True):
@@ -77,6 +81,7 @@ class SeriesAdmission:
         self._storage = storage
         self._detector = detector
         self._shard_ids: tuple[MetaState | None, dict[str, frozenset[int]]] = None, {}
+        self._schema = SchemaSize()
         self.rejected_points = Counter({LIMIT: 0, MEMORY: 0})
         node.health.register(self._checks)
 
@@ -122,6 +127,25 @@ class SeriesAdmission:
         what = f'series "{min(keys)[:_SHOWN_KEY_BYTES].decode(errors="replace")}"' if keys else "a field"
         self.rejected_points[verdicts[0].cause] += count
         return remaining, [DroppedPoints(f"cannot create {what}: {verdicts[0].reason}", count)]
+
+    async def filter_new_fields(
+        self, database: str, policy: RetentionPolicy, points: Sequence[Points]
+    ) -> tuple[Sequence[Points], list[DroppedPoints]]:
+        """Drop the points that have a new measurement or field, if the metadata has no memory for more names."""
+        await self._schema.update(self._node.metadata.state)
+        max_bytes = self._node.memory.limit_bytes(Share.SERIES, _SCHEMA_FRACTION)
+        if self._schema.size_bytes < max_bytes or database == self._node.config.monitor.store_database:
+            return points, []
+        rows = count_rows(points)
+        remaining = await run_or_offload(rows, _without, points, frozenset(), policy)
+        count = rows - count_rows(remaining)
+        self.rejected_points[MEMORY] += count
+        reason = (
+            f"cannot create a measurement or field: the names in the metadata have used their {max_bytes >> 20} MiB "
+            "share of the memory budget; give the node more memory ([data] max-memory), or remove measurements that "
+            "you no longer need with DROP MEASUREMENT"
+        )
+        return remaining, [DroppedPoints(reason, count)] if count else []
 
     def _must_reload(self, policy: RetentionPolicy, points: Sequence[Points]) -> bool:
         """Return whether the points can belong to a local shard that was unloaded."""

@@ -31,6 +31,8 @@ _FEW = 8
 """Series whose tags are read from their keys, without an index."""
 _MAX_KNOWN = 16
 """Files of neighbouring weeks mostly have the same columns. So many lists of these are remembered."""
+_MAX_KNOWN_COLUMNS = 1 << 16
+"""Longer lists are not remembered, because they would keep their memory after their files were replaced."""
 _PLAIN_KEY = re.compile(rb"[^,\\]*+(?:,[^,=\\]++=[^,\\]++)*+")
 """Keys that ``parse_key`` accepts, but for those with escapes and with letters beyond ASCII."""
 _changes = itertools.count(1)
@@ -134,6 +136,11 @@ class CatalogEntry:
         found = [self._index.find(keys[start : start + STEP]) for start in range(0, len(keys), STEP)]
         return np.concatenate([np.empty(0, np.int64), *found]) >= 0
 
+    def newest_key(self) -> bytes:
+        """Return the key of the series that was added last; there must be one."""
+        with _making:
+            return next(reversed(self._new)) if self._index is None else self._index.keys.key(len(self._index) - 1)
+
     def keys(self, numbers: Int64s) -> list[bytes]:
         """Keys of some series."""
         new: Sequence[bytes] = list(self._new) if len(self._new) <= _FEW else ()
@@ -205,7 +212,8 @@ class SeriesCatalog:
 
     def know_columns(self, digest: bytes, columns: FileColumns) -> None:
         """Remember the columns of a file; those that came first are forgotten."""
-        self.known_columns[digest] = columns
+        if len(columns.numbers) <= _MAX_KNOWN_COLUMNS:
+            self.known_columns[digest] = columns
         while len(self.known_columns) > _MAX_KNOWN:
             self.known_columns.popitem(last=False)
 

@@ -20,8 +20,9 @@ from dsdbd.storage.segment.shared_format import ColumnNames, ColumnTable
 
 _last_named: WeakKeyDictionary[SeriesCatalog, tuple[Int64s, ColumnNames]] = WeakKeyDictionary()
 """The shards of neighbouring weeks mostly have the same columns, and are written out one after the other."""
-_MOST_KEPT = 65_536
-"""Names of more columns would take tens of megabytes."""
+_MOST_KEPT = 16_384
+_MAX_KEPT_KEY_BYTES = 2 << 20
+"""Only one list of names is kept, and only if it has at most this many columns and bytes of series keys."""
 
 
 def number_columns(table: ColumnTable, catalog: SeriesCatalog) -> FileColumns:
@@ -71,7 +72,8 @@ def name_columns(columns: Int64s, catalog: SeriesCatalog) -> ColumnNames:
     if known is not None and np.array_equal(known[0], columns):
         return known[1]
     names = _names_of(columns, catalog)
-    if len(columns) <= _MOST_KEPT:
+    if len(columns) <= _MOST_KEPT and sum(map(len, names.series)) <= _MAX_KEPT_KEY_BYTES:
+        _last_named.clear()
         _last_named[catalog] = columns, names
     return names
 

@@ -34,6 +34,10 @@ _PORTION_VALUE_BYTES = 256
 _LONG_STRING_BYTES = 256
 _MAX_LONG_STRINGS = 64
 """Shared segments and their caches are sized by value counts, so that more long strings need a dedicated file."""
+_KEY_COPIES, _KEY_OVERHEAD_BYTES = 4, 200
+"""Writing a shared segment holds about this many copies of each series key, and this much besides."""
+_MIN_SERIES_TO_MOVE = 64
+"""A measurement with fewer series does not get its own files to save memory: an open file would need more."""
 
 
 class SharedFlusher:
@@ -73,10 +77,31 @@ class SharedFlusher:
             held = np.flatnonzero(in_head)
             is_large = (counts[held] > most) | (in_head[held] > _MANY)
             is_large |= text_bytes[held] > _LONG_STRING_BYTES * np.maximum(in_head[held], _MAX_LONG_STRINGS)
+            shared = np.setdiff1d(np.flatnonzero((counts > 0) & (counts <= most)), held[is_large])
+            is_large |= np.isin(held, self._with_too_many_keys(shared, held))
             large = [numbers.measurement_name(place) for place in held[is_large].tolist()]
             if len(large) == len(held) - 1 and not state.shared:
                 large = [numbers.measurement_name(place) for place in held.tolist()]
             return [name for name in large if not most or not self._is_sparse(head, name)]
+
+    def _with_too_many_keys(self, shared: Int64s, movable: Int64s) -> list[int]:
+        """Return measurements that need their own files, so that the series keys of a shared file fit in memory.
+
+        Other files store tags in columns, without keys. The arguments and the result are measurement numbers.
+        """
+        catalog, sizes = self._state.catalog, {}
+        for number in shared.tolist():
+            entry = catalog.entry(catalog.fields.measurement_name(number))
+            if len(entry) >= _MIN_SERIES_TO_MOVE:
+                sizes[number] = len(entry) * (_KEY_COPIES * len(entry.newest_key()) + _KEY_OVERHEAD_BYTES)
+        # A flush has the same working memory as a compaction, which holds about four copies of its row groups.
+        excess_bytes, moved = sum(sizes.values()) - 4 * self._state.settings.merge_memory_bytes, []
+        for number in sorted(sizes.keys() & movable.tolist(), key=sizes.__getitem__, reverse=True):
+            if excess_bytes <= 0:
+                break
+            moved.append(number)
+            excess_bytes -= sizes[number]
+        return moved
 
     def _is_sparse(self, head: Head, name: str) -> bool:
         series = self._state.measurement(name).series
@@ -119,6 +144,10 @@ class SharedFlusher:
             return 0
         for name in names:
             self._state.number_series(name, is_required=True)
+        # Their series are only known now.
+        names = [name for name in names if self._state.measurement(name).series.count < _MIN_SERIES_TO_MOVE]
+        if not names:
+            return 0
         moved = {name: list(self._state.measurement(name).segments) for name in names}
         found = concat_values([one for name, segments in moved.items() for one in self._values_of(name, segments)])
         self._write(self._files_to_merge(values, []), found)
@@ -131,6 +160,8 @@ class SharedFlusher:
         most = min(_MANY, state.directory.most_shared_values)
         with state.lock:
             for name, one in state.made.items():
+                if one.series.count >= _MIN_SERIES_TO_MOVE:
+                    continue
                 values = sum(segment.rows * len(segment.fields) for segment in one.segments)
                 has_long_strings = sum(segment.memory_bytes for segment in one.segments) > _LONG_STRING_BYTES * values
                 if 0 < values <= most and not has_long_strings and total + values <= self._portion_values:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import socket
 from concurrent.futures import ThreadPoolExecutor
@@ -93,6 +94,22 @@ def test_replicas_store_the_same_points_and_hints_are_not_rejected(cluster: Clus
         wait_until(lambda node=node: node.metric("dsdb_database_series", database="d") == 8, "replicas are equal", 60)
     assert write(limited, lines(range(9), 4), consistency="quorum") == 1
     assert second.rows("SELECT count(value) FROM cpu", db="d")[0][1] == 5 + 5 + 8 + 8
+
+
+def test_names_in_the_metadata_are_limited(cluster: Cluster) -> None:
+    node = cluster.add(settings={"data": ['max-memory = "192m"']}).start()
+    node.rows("CREATE DATABASE d")
+    names = (f"m{number:050000}" for number in itertools.count())
+
+    def is_rejected() -> bool:
+        body = "\n".join(f"{name} value=1 1" for name in itertools.islice(names, 10))
+        response = node.write(body, db="d")
+        for shard_id, *_ in node.rows("SHOW SHARDS"):
+            node.rows(f"DROP SHARD {shard_id} NOW")  # as retention does, which leaves the names
+        return b"names in the metadata" in response.body
+
+    wait_until(is_rejected, "new names are rejected", 120)
+    assert node.write(f"m{0:050000} value=1 1", db="d").status == 204
 
 
 def test_full_index_rejects_only_new_series_until_some_are_dropped(cluster: Cluster) -> None:

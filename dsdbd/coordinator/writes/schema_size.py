@@ -1,0 +1,48 @@
+"""SchemaSize: estimates the memory of the measurement and field names in the metadata.
+
+Names remain in the metadata after their points have expired, until DROP MEASUREMENT removes them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from dsdbd.meta.state import MetaState
+
+_MEASUREMENT_BYTES, _FIELD_BYTES = 300, 100
+"""Memory of a measurement and of a field, besides their names."""
+_MIN_PAUSE_S, _PAUSE_FACTOR = 1.0, 50
+"""The names are counted again after this time, or after this multiple of the CPU time of the last count."""
+
+
+def schema_bytes(state: MetaState) -> int:
+    """Return the estimated memory of the names of all retention policies."""
+    return sum(
+        _MEASUREMENT_BYTES + len(name) + _FIELD_BYTES * len(fields) + sum(map(len, fields))
+        for database in state.databases.values()
+        for policy in database.policies.values()
+        for name, fields in policy.schema.items()
+    )
+
+
+class SchemaSize:
+    """Caches ``schema_bytes``. Use it on the event loop."""
+
+    def __init__(self) -> None:
+        self.size_bytes = 0
+        self._index = -1
+        self._next_s = 0.0
+
+    async def update(self, state: MetaState) -> None:
+        """Count again if the metadata has changed and the last count is not recent."""
+        if state.index != self._index and time.monotonic() >= self._next_s:
+            self._index, self._next_s = state.index, time.monotonic() + _MIN_PAUSE_S
+            await asyncio.to_thread(self._count, state)
+
+    def _count(self, state: MetaState) -> None:
+        started_s = time.thread_time()
+        self.size_bytes = schema_bytes(state)
+        self._next_s = time.monotonic() + max(_MIN_PAUSE_S, _PAUSE_FACTOR * (time.thread_time() - started_s))
