@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import argparse
 import re
-import subprocess
 import sys
 import tempfile
 import time
@@ -28,7 +27,6 @@ from benchmarks._program import end_servers_when_terminated
 from dsdbd.inputs.prometheus.messages import TimeSeries, WriteRequest
 from tests.helpers.control_group import ControlGroup
 from tests.live.daemons import Daemon, request
-from tests.live.preloaded import DSDBD
 
 _START_S = 1_767_225_600
 _SHARD_S = 3_600
@@ -40,6 +38,7 @@ _GENERATION_TICKS = 30
 """Series that were created within this many seconds share a label, by which they are deleted."""
 _PERMANENT = -1
 _MAX_RETRY_S = 120.0
+_MAX_START_S = 300.0
 
 
 @dataclass(frozen=True)
@@ -191,13 +190,6 @@ class _Client:
         return is_equal
 
 
-def _start(node: Daemon, group: ControlGroup) -> None:
-    with node.log_path.open("ab") as log:
-        command = [*group.prefix, str(DSDBD), "-config", str(node.write_config())]
-        node.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-    node.wait_ready(300)
-
-
 def _churn(client: _Client, group: ControlGroup) -> None:
     options, totals = client.options, client.totals
     ticks = int(options.minutes * 60)
@@ -223,7 +215,7 @@ def _churn(client: _Client, group: ControlGroup) -> None:
 
 
 def _run(options: argparse.Namespace, node: Daemon, group: ControlGroup) -> bool:
-    _start(node, group)
+    node.start(wait=False).wait_ready(_MAX_START_S)
     node.rows("CREATE DATABASE churn")
     if options.speed > 1:
         node.rows("ALTER RETENTION POLICY autogen ON churn SHARD DURATION 1h")
@@ -231,7 +223,7 @@ def _run(options: argparse.Namespace, node: Daemon, group: ControlGroup) -> bool
     _churn(client, group)
     is_correct = client.verify()
     node.kill()
-    _start(node, group)
+    node.start(wait=False).wait_ready(_MAX_START_S)
     is_correct &= client.verify()
     print(f"memory after the restart and the queries: {group.anonymous_bytes() >> 20} MiB")
     return is_correct and not client.totals["existing rejected"]
@@ -259,7 +251,7 @@ def main() -> int:
         parser.error("--churn fields requires --protocol line")
     end_servers_when_terminated()
     with tempfile.TemporaryDirectory(prefix="dsdb-churn-") as root, ControlGroup(options.memory) as group:
-        node = Daemon(Path(root), host=options.host)
+        node = Daemon(Path(root), host=options.host, prefix=group.prefix)
         try:
             is_correct = _run(options, node, group)
         except (OSError, RuntimeError, AssertionError) as error:

@@ -18,9 +18,10 @@ from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.compaction.merge import UNTHROTTLED, Throttle
 from dsdbd.storage.measurement.head import Head
 from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS
+from dsdbd.storage.problems import CORRUPT_DIR
 from dsdbd.storage.segment.file_name import parse_segment_name
 from dsdbd.storage.settings import ShardKey
-from dsdbd.storage.shard.directory import CORRUPT_DIR, ShardResources
+from dsdbd.storage.shard.directory import ShardResources
 from dsdbd.storage.shard.file_exchange import FileExchange
 from dsdbd.storage.shard.flush import HeadFlusher
 from dsdbd.storage.shard.generations import Generations
