@@ -117,8 +117,9 @@ class DroppedCleanup(LeaderJob):
             if node.disks.is_short("data"):
                 # Measure again, now that the files of the previous object are gone.
                 await asyncio.to_thread(node.disks.refresh)
-            entry = self._oldest_here() if node.disks.is_short("data") else await self._oversized()
-            freed = entry if entry is not None and await self._free_for_space(entry) else None
+            is_full = node.disks.is_short("data")
+            entry = self._oldest_here() if is_full else await self._oversized()
+            freed = entry if entry is not None and await self._free_for_space(entry, is_full=is_full) else None
 
     async def _oversized(self) -> DroppedObject | None:
         """Return the oldest short-lived entry if all such entries together take too much of the data disk."""
@@ -135,13 +136,16 @@ class DroppedCleanup(LeaderJob):
             return None
         return entries[0] if size_bytes > _MAX_EXPIRED_DISK_SHARE * disk.space.total else None
 
-    async def _free_for_space(self, entry: DroppedObject) -> bool:
+    async def _free_for_space(self, entry: DroppedObject, *, is_full: bool) -> bool:
         try:
             await self._node.metadata.propose(FreeDropped((entry.id,)))
         except DSDBError as error:
             log.warning("dropped data not deleted although the disk is nearly full", reason=error.message)
             return False
         self.counters["freedForSpace"] += 1
+        if not is_full:
+            log.info("expired shard groups deleted early: they take over a tenth of the disk", id=entry.id)
+            return True
         log.warning(
             "dropped data deleted early: the disk is nearly full",
             kind=entry.kind.value,
