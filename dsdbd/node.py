@@ -76,6 +76,7 @@ from dsdbd.sql.engine import SqlEngine
 from dsdbd.startup import process
 from dsdbd.startup.local_node import make_local_node
 from dsdbd.startup.member import become_member, refuse_lone_start
+from dsdbd.startup.published_address import publish_address
 from dsdbd.startup.reload import Reloading
 from dsdbd.startup.storage import open_handoff, open_store, use_disks
 from dsdbd.system import service_manager
@@ -182,6 +183,7 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
     inputs.bind()
     network = Network(config, node.peers.security)
     network.bind()
+    publish_address(config)
     node.statistics.register_tagged("certificate", lambda: [*network.certificates(), *inputs.certificates()])
     # Not before the addresses are taken: another process may run with these directories.
     if node.identity is None:

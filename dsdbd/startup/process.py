@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Callable, Coroutine
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import structlog
@@ -19,7 +18,7 @@ from dsdbd.meta.identity import FILE_NAME as IDENTITY_FILE
 from dsdbd.meta.identity import load_identity
 from dsdbd.system import directories, service_manager
 from dsdbd.system.accounts import become_owner
-from dsdbd.system.config_discovery import Service, find_service
+from dsdbd.system.config_discovery import find_service
 from dsdbd.system.logs import set_level, set_up_logging
 from dsdbd.system.service_settings import FILE_VARIABLE, lost_settings
 from dsdbd.version import VERSION
@@ -68,7 +67,6 @@ def _run(invocation: Invocation, serve: Serve) -> None:
             stack.enter_context(service_manager.PidFile(invocation.pidfile))
         if FILE_VARIABLE not in os.environ:
             _leave_root(invocation, config)
-        _publish_address(config)
         marks = DiskMarks(config, parse_accepted(invocation.accept_lost_data))
         try:
             # The runner is never closed: that would wait for threads, too.
@@ -91,18 +89,3 @@ def _leave_root(invocation: Invocation, config: Config) -> None:
     is_of_service = config.source is not None and find_service(config.source, {}) is not None
     if invocation.is_config_discovered or (is_of_service and _has_identity(config)):
         become_owner(config.meta.dir / IDENTITY_FILE)
-
-
-def _publish_address(config: Config) -> None:
-    """Write the API address of a packaged node to a file that the shell of every user can read."""
-    started_from = os.environ.get(FILE_VARIABLE)
-    service = Service(Path(started_from).name) if started_from else config.source and find_service(config.source, {})
-    if not service:
-        return
-    # Without the file, the shell still finds the node at the default address or with -host.
-    with contextlib.suppress(OSError):
-        service.address_file.unlink(missing_ok=True)
-        if config.http.enabled:
-            with service.address_file.open("x", encoding="utf-8") as file:
-                os.fchmod(file.fileno(), 0o644)
-                file.write(f"{'https' if config.http.https_enabled else 'http'}://{config.http.bind_address}\n")

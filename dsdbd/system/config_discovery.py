@@ -50,6 +50,11 @@ class Service:
         return self.root / "run/dsdb" / f"{self.name}.address"
 
     @property
+    def is_hidden(self) -> bool:
+        """Whether the user of this process is not allowed to read the service's files."""
+        return any(_may_exist(path) and not os.access(path, os.R_OK) for path in (self.config_file, self.settings_file))
+
+    @property
     def uses_init_script(self) -> bool:
         """Whether the init script starts the service. Under systemd, it starts only the additional nodes."""
         return self.name != "dsdb" or not (self.root / "run/systemd/system").is_dir()

@@ -24,6 +24,7 @@ _QUOTED = re.compile(r"""(["'])(.*?)\1""")
 _FLAG = re.compile(r"--?[a-z]")
 _FLAG_WITH_VALUE = re.compile(r"(?<!\S)--?([a-z][a-z-]*)(?:=|\s+)(?!-)(\S+)")
 _CLUSTER_FLAGS = ("cluster", "hostname")
+_ONE_START_FLAGS = ("invitation", "accept-lost-data")
 _SHELL_SYNTAX = re.compile(r"[$`]")
 
 
@@ -94,9 +95,13 @@ def _flags(options: str) -> dict[str, str]:
     return {name: value for name, value in _FLAG_WITH_VALUE.findall(options) if not _SHELL_SYNTAX.search(value)}
 
 
-def _is_only_cluster_flags(options: str) -> bool:
-    flags = _flags(options)
-    return "cluster" in flags and flags.keys() <= set(_CLUSTER_FLAGS)
+def _loses_options(earlier: str, later: str) -> bool:
+    """Return whether replacing one value of an options variable with another drops a flag that is still needed."""
+    flags = _flags(earlier)
+    retained = _CLUSTER_FLAGS if "cluster" in flags else ()
+    # A new invitation replaces a used or expired one, together with its -join.
+    renewed = ("join",) if "invitation" in flags and "join" in _flags(later) else ()
+    return earlier != later and not (flags and flags.keys() <= {*retained, *renewed, *_ONE_START_FLAGS})
 
 
 def lost_settings(environ: Mapping[str, str]) -> Iterator[str]:
@@ -120,12 +125,7 @@ def lost_settings(environ: Mapping[str, str]) -> Iterator[str]:
         name, value = assignment[1], _value(assignment[2])
         if not value or re.search(r"[$`\\]", value):
             continue  # the shell works it out
-        if (
-            name in given
-            and name in _OPTIONS
-            and given[name][1] != value
-            and not _is_only_cluster_flags(given[name][1])
-        ):
+        if name in given and name in _OPTIONS and _loses_options(given[name][1], value):
             yield f"{path}:{given[name][0]}: line {number} replaces {name}; write all options into one line"
         given[name] = number, value
     for name, (number, value) in given.items():

@@ -115,6 +115,8 @@ def test_plain_dsdbd_is_the_service_for_root_and_a_separate_node_for_other_users
     assert installed.run("find /var/lib/dsdb ! -user dsdb") == ""
     refused = installed.attempt("dsdbd recover", user="nobody")
     assert (refused.status, "run the command with sudo" in refused.text) == (2, True)
+    advised = installed.attempt("dsdb doctor", user="nobody")
+    assert (advised.status, "sudo dsdb doctor" in advised.text) == (1, True)
 
 
 def test_service_from_start_to_reinstallation(installed: Host) -> None:
@@ -135,6 +137,7 @@ def test_service_from_start_to_reinstallation(installed: Host) -> None:
     host.run("service dsdb restart")
     second = host.run(DAEMONS)
     assert second not in ("", first)
+    assert "the port is in use" in host.attempt("DSDB_HTTP_BIND_ADDRESS=influx1:9089 dsdbd").text
     # An SQL worker finds the bundled libraries, and a user who cannot read the configuration finds the node.
     host.wait_for("curl -sf influx1:9088/ready")
     assert "42" in host.run("dsdb -execute 'sql SELECT 6 * 7'", user="nobody")

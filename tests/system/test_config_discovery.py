@@ -76,6 +76,22 @@ def test_appended_line_does_not_displace_the_cluster_file_of_a_started_service(s
     assert list(lost_settings(environ)) == []
 
 
+@pytest.mark.parametrize(
+    ("earlier", "later", "is_reported"),
+    [
+        ("-join a -invitation 1", "-join b -invitation 2", False),
+        ("-accept-lost-data=7", "-accept-lost-data=9", False),
+        ("-join a -invitation 1", "-accept-lost-data=7", True),
+        ("-hostname h", "-join b -invitation 2", True),
+    ],
+)
+def test_replaced_line_is_reported_only_if_a_needed_flag_is_lost(
+    service: Service, earlier: str, later: str, is_reported: bool
+) -> None:
+    service.settings_file.write_text(f'DSDB_OPTS="{earlier}"\nDSDB_OPTS="{later}"\n')
+    assert any(lost_settings({FILE_VARIABLE: str(service.settings_file), "DSDB_OPTS": later})) == is_reported
+
+
 def test_own_variables_override_those_of_the_service(service: Service) -> None:
     service.settings_file.write_text("DSDB_DATA_DIR=/d\nDSDB_HOSTNAME='a$b#c'\nUSER=other\n")
     assert discover(None, {"DSDB_DATA_DIR": "/e"}, root=service.root).variables == {"DSDB_HOSTNAME": "a$b#c"}

@@ -23,7 +23,7 @@ from dsdbd.diagnosis.machine_config import is_of_service, machine_config
 from dsdbd.diagnosis.processes import account_of, listening_sockets, node_process, visible_processes
 from dsdbd.errors import ConfigError, SecretError, StartError
 from dsdbd.meta.identity import load_identity
-from dsdbd.system.config_discovery import ACCOUNT
+from dsdbd.system.config_discovery import ACCOUNT, find_service
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -38,6 +38,12 @@ _TIMEOUT_S = 3.0
 
 def examine(options: DoctorOptions, environ: Mapping[str, str]) -> tuple[list[Finding], bool]:
     """The findings, and whether the configuration can be used; without one only the machine is measured."""
+    service = find_service(options.config, environ)
+    if service is not None and service.is_hidden:
+        hidden = Finding(
+            Urgency.WARN, "configuration", "not readable by this user", "readable", "run: sudo dsdb doctor"
+        )
+        return [hidden, *machine_findings(None, None)], True
     try:
         config = machine_config(options.config, options.flags, environ)
     except ConfigError as error:

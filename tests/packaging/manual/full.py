@@ -163,6 +163,18 @@ def test_ordinary_user_finds_a_node_with_tls(fresh: Host) -> None:
     assert "telegraf" in fresh.run("dsdb -unsafeSsl -execute 'SHOW DATABASES'", user="nobody")
 
 
+def test_second_node_on_one_machine(fresh: Host) -> None:
+    fresh.run(block(procedures.INSTALL, "dsdb-two"))
+    flags = re.search(r"-join \S+ -invitation \S+", fresh.run("dsdb -unsafeSsl node invite"))
+    assert flags
+    settings = fresh.run("cat /usr/share/dsdb/dsdb.conf").replace("/var/lib/dsdb/", "/var/lib/dsdb/two/")
+    fresh.path("/etc/dsdb/dsdb-two.conf").write_text(re.sub(r':(\d{4})"', r':1\1"', settings))
+    fresh.path("/etc/default/dsdb-two").write_text(f'DSDB_OPTS="{flags[0]}"\n')
+    fresh.run("service dsdb-two start")
+    fresh.wait_for("dsdb -port 18088 -execute 'SHOW SERVERS'", "influx5:8091", "influx5:18091")
+    assert "influx5:8091" in fresh.run("sudo dsdbd config -config /etc/dsdb/dsdb-two.conf | grep ^join")
+
+
 def test_recover_after_a_lost_majority(cluster: list[Host]) -> None:
     procedures.recover(cluster[0], lost=cluster[1:3])
     cluster[3].wait_for("dsdb -execute 'SHOW DATABASES'", "after_recovery")
