@@ -61,7 +61,7 @@ def test_the_package_holds_only_files_that_run(members: dict[str, tarfile.TarInf
         assert own == {name for name in sources if name.startswith(root + "/")}
     page = {str(path.relative_to(REPOSITORY)) for path in (REPOSITORY / "dsdbd/http/page/files").rglob("*.*")}
     assert page and page <= set(library)
-    assert sum(member.size for member in members.values()) < 320 << 20  # 68 MB are DuckDB
+    assert sum(member.size for member in members.values()) < 345 << 20  # DuckDB is 68 MB, and Arrow's S3 client 17 MB
     assert "/usr/share/dsdb/prometheus/alerts.yml" in members
     assert "/usr/share/dsdb/grafana/cluster.json" in members
 

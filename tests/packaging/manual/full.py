@@ -160,7 +160,7 @@ def test_ordinary_user_finds_a_node_with_tls(fresh: Host) -> None:
     configure(fresh, f"[http]\n{settings}")
     fresh.run("service dsdb restart")
     fresh.wait_for("curl -skf https://influx5:9443/ready")
-    assert "telegraf" in fresh.run("dsdb -unsafeSsl -execute 'SHOW DATABASES'", user="nobody")
+    assert "influx5:8091" in fresh.run("dsdb -unsafeSsl -execute 'SHOW SERVERS'", user="nobody")
 
 
 def test_second_node_on_one_machine(fresh: Host) -> None:
@@ -170,7 +170,7 @@ def test_second_node_on_one_machine(fresh: Host) -> None:
     settings = fresh.run("cat /usr/share/dsdb/dsdb.conf").replace("/var/lib/dsdb/", "/var/lib/dsdb/two/")
     fresh.path("/etc/dsdb/dsdb-two.conf").write_text(re.sub(r':(\d{4})"', r':1\1"', settings))
     fresh.path("/etc/default/dsdb-two").write_text(f'DSDB_OPTS="{flags[0]}"\n')
-    fresh.run("service dsdb-two start")
+    fresh.run(command(procedures.INSTALL, "dsdb-two start"))
     fresh.wait_for("dsdb -port 18088 -execute 'SHOW SERVERS'", "influx5:8091", "influx5:18091")
     assert "influx5:8091" in fresh.run("sudo dsdbd config -config /etc/dsdb/dsdb-two.conf | grep ^join")
 
