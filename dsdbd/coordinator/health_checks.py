@@ -75,10 +75,13 @@ def count_shards(state: MetaState, down: Collection[int], paused: Collection[int
     reads: list[int] = []
     writes: list[int] = []
     most = len(state.data_nodes)
+    paused_ids = {node.id for node in state.data_nodes if node.id in paused}
     for place in lookups.all_shards(state):
         groups.add(place.group.id)
         total += 1
-        owners, wanted = place.shard.owners, min(place.policy.replica_n, most)
+        owners = place.shard.owners
+        # A paused node receives no new replicas, so a replica that only it could take is not missing yet.
+        wanted = min(place.policy.replica_n, most - len(paused_ids.difference(owners)))
         answering = sum(owner not in down for owner in owners)
         reads.append(answering - 1)
         writes.append(answering - _needed(place.policy.consistency, len(owners)))

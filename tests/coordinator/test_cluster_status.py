@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import force_setattr
 
 from dsdbd.cluster.membership.protections import protection_gaps
 from dsdbd.coordinator.cluster_status import set_clocks, unassigned_copies
+from dsdbd.coordinator.health_checks import count_shards
 from dsdbd.meta import commands as c
+from dsdbd.meta.state import lookups
 from tests.meta.placement.test_move_plans import cluster, owners
 
 
@@ -45,3 +48,12 @@ def test_nodes_that_do_not_need_encryption_are_not_reported() -> None:
     assert list(protection_gaps({"a": {"encryption": True, "https": False}, "b": {"https": False}, "c": {}})) == []
     (message,) = protection_gaps({"a": {"encryption": True}, "b": {"encryption": False}, "c": {}})
     assert message.startswith("TLS between nodes is enabled on a but not on b,")
+
+
+def test_a_replica_that_only_a_paused_node_could_take_is_not_missing() -> None:
+    machine = cluster(3, 4, 3)
+    first = next(iter(lookups.all_shards(machine.state))).shard
+    shard, gone = first.id, first.owners[0]
+    force_setattr(first, "owners", first.owners[1:])
+    assert count_shards(machine.state, ()).under_replicated == [shard]
+    assert count_shards(machine.state, {gone}, {gone}).problems() == []

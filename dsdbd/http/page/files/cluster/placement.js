@@ -25,7 +25,7 @@ export function placement({shards, copies, moves, status}) {
       Object.assign(group, {id: shard.shard_group, start: shard.start_time, end: shard.end_time});
       groups.set(shard.shard_group, group);
     }
-    addShard(group, shard, {down, paused}, arriving.get(shard.id) ?? []);
+    addShard(group, shard, {down, paused, total: nodes.length}, arriving.get(shard.id) ?? []);
   }
   return fold(groups.values());
 }
@@ -48,11 +48,12 @@ function cellOf(group, node) {
   return cell;
 }
 
-function addShard(group, shard, {down, paused}, arriving) {
+function addShard(group, shard, {down, paused, total}, arriving) {
   const owners = String(shard.owners).split(",").filter(Boolean);
   const answering = owners.filter((owner) => !down.has(owner)).length;
   // A replica on a paused node is expected back, so it is not missing.
   const expected = owners.filter((owner) => !down.has(owner) || paused.has(owner)).length;
+  const wanted = Math.min(group.copies, total - [...paused].filter((node) => !owners.includes(node)).length);
   group.shards.push(shard.id);
   for (const owner of owners) {
     cellOf(group, Number(owner))[!down.has(owner) ? "whole" : paused.has(owner) ? "paused" : "down"] += 1;
@@ -63,11 +64,11 @@ function addShard(group, shard, {down, paused}, arriving) {
     cell.made += move.total_bytes ? Math.min(move.bytes / move.total_bytes, 1) : 0;
     cell.error ||= move.error;
   }
-  group.missing += Math.max(group.copies - owners.length, 0);
-  group.short += expected < group.copies ? 1 : 0;
+  group.missing += Math.max(wanted - owners.length, 0);
+  group.short += expected < wanted ? 1 : 0;
   group.lost += answering ? 0 : 1;
   group.least = Math.min(group.least, answering);
-  const state = !answering ? LOST : expected < group.copies ? FEWER : arriving.length ? MOVING : WHOLE;
+  const state = !answering ? LOST : expected < wanted ? FEWER : arriving.length ? MOVING : WHOLE;
   group.state = Math.max(group.state, state);
 }
 
