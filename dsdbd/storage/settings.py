@@ -16,6 +16,8 @@ _BUDGET_PARTS = {
     "row_group_bytes": (Share.COMPACTION, 1 / 32),
     # The footer of a segment, which readers hold in memory, grows with the number of its row groups.
     "merge_max_bytes": (Share.COMPACTION, 8),
+    # A value needs about 200 bytes, with its copies and sort keys.
+    "portion_values": (Share.COMPACTION, 1 / 400),
     "wal_segment_bytes": (Share.COMPACTION, 1 / 2),
     # The rest of this share is for the caches of the inputs.
     "read_cache_bytes": (Share.CACHES, 0.45),
@@ -58,6 +60,7 @@ class StoreSettings(msgspec.Struct, frozen=True):
     ValueCache holds about seven million values; a household collects three million in ten years.
     ``piece_bytes``: decoded rows that a scan reads from a segment at a time.
     ``row_group_bytes``: decoded numbers, and decoded strings, of a new row group. A single row may exceed it.
+    ``portion_values``: values of shared segments that a flush, a compaction or a digest processes at a time.
     """
 
     head_max_bytes: int = 64 << 20
@@ -81,6 +84,7 @@ class StoreSettings(msgspec.Struct, frozen=True):
     measurement_cache_bytes: int = 64 << 20
     piece_bytes: int = 64 << 20
     row_group_bytes: int = 32 << 20
+    portion_values: int = 1 << 20
 
     def within(self, budget: MemoryBudget) -> StoreSettings:
         """Return these settings with each size reduced to its part of a memory budget."""

@@ -181,6 +181,19 @@ class Store:
         for cache in (self._cache, self.measurement_cache, self.measurement_cache.values):
             memory.track(Share.CACHES, cache.size_bytes)
             memory.on_pressure(cache.shrink)
+        memory.track(Share.CACHES, self._digest_bytes)
+        memory.on_pressure(self._forget_digests)
+
+    def _digest_bytes(self) -> int:
+        return sum(digests.size_bytes() for shard in self.shards() if (digests := shard.state.small_digests))
+
+    def _forget_digests(self) -> None:
+        """Evict digests if they occupy much of the caches' share. Repair has to read a shard to compute them again."""
+        excess_bytes = self._digest_bytes() - self._settings.read_cache_bytes
+        for shard in self.shards():
+            if excess_bytes > 0 and (digests := shard.state.small_digests):
+                excess_bytes -= digests.size_bytes()
+                shard.state.small_digests = None
 
     def _find_shards(self) -> None:
         found = list(find_shards(self._data_dir, self._directory, self._report))

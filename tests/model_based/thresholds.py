@@ -70,7 +70,6 @@ LOWERED: dict[str, dict[str, int]] = {
         "_MANY": 32,
         "_MANY_COLUMNS": 4,
         "_FEW_ROWS": 4,
-        "_PORTION_VALUE_BYTES": 64,
         "_LONG_STRING_BYTES": 16,
         "_MAX_LONG_STRINGS": 2,
     },
@@ -90,6 +89,7 @@ LOWERED: dict[str, dict[str, int]] = {
         "measurement_cache_bytes": 16_384,
         "piece_bytes": 256,
         "row_group_bytes": 256,
+        "portion_values": 24,
     },
 }
 
@@ -110,6 +110,7 @@ EXTREME: dict[str, dict[str, int]] = {
         "read_cache_bytes": 256,
         "piece_bytes": 2048,
         "row_group_bytes": 16,
+        "portion_values": 4,
     },
 }
 """Alternative values for the thresholds that the generated data rarely crosses at their value in ``LOWERED``."""
@@ -143,6 +144,7 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
     "an estimate of memory use, not a threshold": (
         "background.compactor._COPIES",
         "digest.export._ROW_BYTES",
+        "digest.small_digests._GRID_BYTES",
         "index.tag_values._FEW_BYTES",
         "measurement.head_table._COLUMN_BYTES",
         "measurement.head_table._PART_BYTES",

@@ -25,6 +25,8 @@ from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.measurement.column_names import series_keys
 
 _TEXT = TYPES.index(FieldType.STRING)
+_GRID_BYTES = 900
+"""The memory of the grid of a measurement with one series."""
 
 
 class SmallDigests(msgspec.Struct, frozen=True):
@@ -41,6 +43,10 @@ class SmallDigests(msgspec.Struct, frozen=True):
     max_ns: int
     grids: Mapping[str, Grid]
     apart: frozenset[str]
+
+    def size_bytes(self) -> int:
+        """Return an estimate of the memory of the grids."""
+        return _GRID_BYTES * len(self.grids)
 
     def answers(self, changes: int, ranges: TimeRanges, min_ns: int, max_ns: int, below: int | None) -> bool:
         """Whether these are also the grids of values within inclusive times with versions below ``below``."""

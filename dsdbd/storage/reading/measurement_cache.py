@@ -106,6 +106,10 @@ class MeasurementCache:
         """Return the memory of the entries."""
         return self._bytes
 
+    def has_room(self) -> bool:
+        """Return whether the largest entry would fit without an eviction."""
+        return self._bytes + self.max_entry_bytes <= self._max_bytes
+
     def shrink(self) -> None:
         """Evict half of the cache."""
         with self._lock:

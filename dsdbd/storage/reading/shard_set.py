@@ -269,7 +269,9 @@ class ShardSet:
         entry = self._entry(request.measurement)
         if entry is not None:
             self._joined()
-            if entry.rows is None and not self._is_joining:
+            # Reading all rows for the sake of a few pays off only if no other measurement is evicted for them.
+            pays_off = request.edge is None or (self._cache is not None and self._cache.has_room())
+            if entry.rows is None and not self._is_joining and pays_off:
                 self._cache_rows(entry, request.measurement)
             known = self.spans[0].state.catalog.find(request.measurement)
             if entry.rows is not None and known is not None:
@@ -326,9 +328,9 @@ class ShardSet:
         pieces = [piece for table in tables for one in requests if (piece := table.values.scan(one)) is not None]
         return pieces, left
 
-    def _is_small(self, measurement: str) -> bool:
+    def _is_small(self, measurement: str, max_bytes: int) -> bool:
         fields, _, extents, changed = self.summary(measurement)
-        return not changed and sum(one.rows for one in extents) * (2 + len(fields)) <= _SMALL_CELLS
+        return not changed and sum(one.rows for one in extents) * (2 + len(fields)) <= min(_SMALL_CELLS, max_bytes // 8)
 
     def _entry(self, measurement: str) -> CachedMeasurement | None:
         """The cached state of a measurement; None where reading the shards is as quick."""
@@ -343,7 +345,7 @@ class ShardSet:
     def _cache_rows(self, entry: CachedMeasurement, measurement: str) -> None:
         """Read all rows of a measurement into its entry, if they are few and no field has two types."""
         assert self._cache is not None, "the entry is of a cache"
-        if entry.is_too_large or not self._is_small(measurement):
+        if entry.is_too_large or not self._is_small(measurement, self._cache.max_entry_bytes):
             return
         tables, spans = self._parts(measurement)
         fields = self.summary(measurement).fields

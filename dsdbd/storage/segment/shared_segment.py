@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -18,6 +19,7 @@ from dsdbd.model.columns import ARROW_TYPES, Bools, Column, Int64s
 from dsdbd.model.field_type import TYPES, FieldType
 from dsdbd.storage.bad_sectors import is_unreadable
 from dsdbd.storage.blocks.file_columns import FileColumns
+from dsdbd.storage.blocks.row_ranges import expand
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values, fields_of, series_of, type_codes
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.segment.column_cache import CachedColumn, ColumnCache, next_file_id
@@ -274,6 +276,22 @@ class SharedSegment:
             at = slice(begin - low, end - low)
             parts.append(ValueTable(self._column_of(begin, end), times[at], versions[at], words[at], texts))
         return concat_values(parts)
+
+    def read_fields(self, fields: Int64s) -> ValueTable:
+        """Return the values of fields that are close to each other in the file, without caching them."""
+        bounds = self.bounds_of(fields)
+        bounds = bounds[bounds[:, 1] > bounds[:, 0]]
+        if not len(bounds):
+            return ValueTable.empty()
+        low, high = int(bounds[:, 0].min()), int(bounds[:, 1].max())
+        found = self.read(low, high, keep=False)
+        is_all = int((bounds[:, 1] - bounds[:, 0]).sum()) == high - low
+        return found if is_all else found.take(expand(*(bounds - low).T))
+
+    def verify(self) -> None:
+        """Decode every row group, one at a time."""
+        for start, stop in itertools.pairwise(self.group_starts().tolist()):
+            self.read(start, stop, keep=False)
 
     def _column_of(self, start: int, stop: int) -> Int64s:
         """The column of each value of a range."""

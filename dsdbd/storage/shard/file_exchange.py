@@ -139,7 +139,7 @@ class FileExchange:
         with self._locked_state() as state:
             with contextlib.closing(SharedSegment(path, 0, 0)) as arrived:
                 arrived.number_columns(lambda table: number_columns(table, state.catalog))
-                arrived.read()
+                arrived.verify()
             number = max((file.high for file in state.shared), default=0) + 1
             deleted_from = {one.measurement for one in state.tombstones.all}
             found = [SharedRows.find(arrived, name, state.catalog.fields) for name in deleted_from]

@@ -99,21 +99,26 @@ class Replica:
                 return known
             if since is not None and known.changes == changes and known.newest < since:
                 return structs.replace(known, grids={})
-        every, apart = state.small_values()
-        chosen = (every.time_ns >= min_ns) & (every.time_ns <= max_ns)
-        if since is None and below is not None:
-            chosen &= every.version < below
-        values = every.take(chosen).in_order()
-        if since is not None:
-            is_new = values.version >= since
-            if coordinator:
-                is_new &= values.version & (NODES - 1) == coordinator & (NODES - 1)
-            values = values.take(is_new)
-        grids = grids_of(values, self._ranges, state.catalog)
-        newest = int(every.version.max(initial=MIN_NS))
-        low, high = int(every.time_ns.min(initial=MAX_NS)), int(every.time_ns.max(initial=MIN_NS))
-        found = SmallDigests(changes, self._ranges, newest, low, high, grids, apart)
-        if since is None and chosen.all():
+        grids: dict[str, Grid] = {}
+        apart: set[str] = set()
+        newest, low, high, is_complete = MIN_NS, MAX_NS, MIN_NS, since is None
+        for every, more_apart in state.small_value_portions():
+            chosen = (every.time_ns >= min_ns) & (every.time_ns <= max_ns)
+            if since is None and below is not None:
+                chosen &= every.version < below
+            values = every.take(chosen).in_order()
+            if since is not None:
+                is_new = values.version >= since
+                if coordinator:
+                    is_new &= values.version & (NODES - 1) == coordinator & (NODES - 1)
+                values = values.take(is_new)
+            grids |= grids_of(values, self._ranges, state.catalog)
+            apart |= more_apart
+            newest = int(every.version.max(initial=newest))
+            low, high = int(every.time_ns.min(initial=low)), int(every.time_ns.max(initial=high))
+            is_complete = is_complete and bool(chosen.all())
+        found = SmallDigests(changes, self._ranges, newest, low, high, grids, frozenset(apart))
+        if is_complete:
             state.small_digests = found
         return found
 

@@ -29,8 +29,6 @@ _MANY_COLUMNS = 1_000
 """A file of its own has a column for each field and tag key. For more tag keys, or fields of a few rows, that takes
 many times as long as a shared file, which has a row for each value and names each series."""
 _FEW_ROWS = 32
-_PORTION_VALUE_BYTES = 256
-"""The memory that a value needs, with its copies, while a portion of a shared segment is written."""
 _LONG_STRING_BYTES = 256
 _MAX_LONG_STRINGS = 64
 """Shared segments and their caches are sized by value counts, so that more long strings need a dedicated file."""
@@ -45,7 +43,7 @@ class SharedFlusher:
 
     def __init__(self, state: ShardState) -> None:
         self._state = state
-        self._portion_values = max(state.settings.merge_memory_bytes // _PORTION_VALUE_BYTES, _FEW_ROWS)
+        self._portion_values = state.settings.portion_values
 
     def with_own_files(self, head: Head) -> list[str]:
         """Measurements of a head whose rows go to files of their own: those that have some, or many values.
@@ -261,24 +259,16 @@ class SharedFlusher:
         portion_of = np.cumsum(counts) // self._portion_values
         for portion in np.unique(portion_of).tolist():
             first, last = portion_of.searchsorted([portion, portion + 1]).tolist()
-            parts = [_read(file, bounds[at, first:last]) for at, file in enumerate(files, 1)] + [
-                new.take(expand(*bounds[0, first:last].T))
-            ]
+            parts = [_read(file, fields[first:last]) for file in files] + [new.take(expand(*bounds[0, first:last].T))]
             values = self._state.tombstones.without_deleted(concat_values(parts).in_order(), catalog)
             yield in_file_order(values, fields[first:last])
 
 
-def _read(file: SharedSegment, bounds: Int64s) -> ValueTable:
-    """Some ranges of a file that lie near each other, in ``bounds`` of any order, some of them empty."""
-    bounds = bounds[bounds[:, 1] > bounds[:, 0]]
-    if not len(bounds):
-        return ValueTable.empty()
-    low, high = int(bounds[:, 0].min()), int(bounds[:, 1].max())
+def _read(file: SharedSegment, fields: Int64s) -> ValueTable:
     try:
-        found = file.read(low, high, keep=False)
+        return file.read_fields(fields)
     except CorruptData as error:
         raise _DamagedFile(error.message, file) from error
-    return found if int((bounds[:, 1] - bounds[:, 0]).sum()) == high - low else found.take(expand(*(bounds - low).T))
 
 
 class _DamagedFile(CorruptData):

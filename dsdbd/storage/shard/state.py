@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import itertools
 import math
 import threading
 import time
 import weakref
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple, TypeVar
 
@@ -17,7 +18,7 @@ from dsdbd.model.columns import Int64s
 from dsdbd.model.scan import SeriesSet
 from dsdbd.storage.blocks.block import DamagedBlock
 from dsdbd.storage.blocks.tombstone import DeletionMask
-from dsdbd.storage.blocks.value_table import ValueTable, concat_values
+from dsdbd.storage.blocks.value_table import ValueTable, concat_values, fields_of
 from dsdbd.storage.catalog.integer_map import IntegerMap
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.digest.small_digests import SmallDigests
@@ -451,14 +452,32 @@ class ShardState:
         self.shared = tuple(file for file in self.shared if file not in files)
         self._shared_rows = {}
 
-    def small_values(self) -> SmallValues:
-        """The values of all small measurements. Raises OSError."""
+    def small_value_portions(self) -> Iterator[SmallValues]:
+        """Yield the result of ``small_values`` in portions of whole measurements. Raises OSError."""
+        self.load()
+        numbers, most = self.catalog.fields, self.settings.portion_values
+        with self.lock:
+            shared = self.shared
+            names = sorted(self.names()) if sum(file.values for file in shared) > most else []
+        if not names:
+            yield self.small_values()
+            return
+        counts = np.zeros(numbers.measurement_count, np.int64)
+        for file in shared:
+            np.add.at(counts, numbers.measurements_of(fields_of(file.columns)), file.bounds.lengths)
+        portions = np.cumsum(counts[[numbers.measurement(name) for name in names]]) // most
+        for _, portion in itertools.groupby(zip(portions.tolist(), names, strict=True), key=lambda pair: pair[0]):
+            yield self.small_values([name for _, name in portion])
+
+    def small_values(self, names: Sequence[str] | None = None) -> SmallValues:
+        """Return the values of all small measurements, or of those among ``names``. Raises OSError."""
         self.load()
         while not self.dropped:
             shared, held = self.shared, []
+            wanted = None if names is None else self._fields_of(names)
             for file in shared:
                 try:
-                    held.append(file.read())
+                    held.append(file.read() if wanted is None else file.read_fields(wanted))
                 except CorruptData as error:
                     self.quarantine_shared(file, error)
                 except FileNotFoundError:
@@ -471,8 +490,13 @@ class ShardState:
                 apart |= {name for name, one in self.made.items() if one.segments}
                 for head in self.heads():
                     apart |= {name for name, table in head.dense.items() if table.values > _FEW_VALUES}
+                if names is not None:
+                    apart.intersection_update(names)
+                    wanted = self._fields_of(names)  # a write may have added a field
                 for head in self.heads():
-                    held += [*head.dense_values(head.dense.keys() - apart), *head.values.parts()]
+                    dense, parts = head.dense.keys() - apart, head.values.parts()
+                    held += head.dense_values(dense if names is None else dense.intersection(names))
+                    held += parts if wanted is None else [part.take(np.isin(part.fields, wanted)) for part in parts]
                 left_out = [
                     *(field for name in apart for field in self.catalog.fields.of(name)),
                     *self.fields.refused(),
@@ -482,6 +506,9 @@ class ShardState:
                 values = values.take(~np.isin(values.fields, left_out))
             return SmallValues(values, frozenset(apart))
         return SmallValues(ValueTable.empty(), frozenset())
+
+    def _fields_of(self, names: Sequence[str]) -> Int64s:
+        return np.array([field for name in names for field in self.catalog.fields.of(name)], np.int64)
 
     # --- files in use
 

@@ -25,12 +25,16 @@ asked = st.fixed_dictionaries(
 
 
 @settings(deadline=None, max_examples=examples(30))
-@given(written, asked, st.booleans())
+@given(written, asked, st.booleans(), st.sampled_from([2, 1 << 20]))
 def test_digests_do_not_depend_on_how_many_are_asked_for(
-    tmp_path_factory: pytest.TempPathFactory, written: Written, asked: dict[str, int], has_deletion: bool
+    tmp_path_factory: pytest.TempPathFactory,
+    written: Written,
+    asked: dict[str, int],
+    has_deletion: bool,
+    portion_values: int,
 ) -> None:
     home: Path = tmp_path_factory.mktemp("store")
-    store = open_store(home)
+    store = open_store(home, portion_values=portion_values)
     for version, (name, some, is_flushed) in enumerate(written, 1):
         put(store, version, some, measurement=name)
         if is_flushed:
