@@ -70,7 +70,8 @@ async def open_store(services: Services) -> None:
         merge_bytes_per_s=config.data.compact_throughput_bytes,
         read_cache_bytes=config.data.read_cache_size_bytes,
         reserve_bytes=config.data.reserve_bytes,
-        series_bytes=node.memory.limit_bytes(Share.SERIES),
+        # Caches give way to the index: an eviction costs time, but a full index rejects points.
+        series_bytes=node.memory.limit_bytes(Share.SERIES) + node.memory.limit_bytes(Share.CACHES),
         key_cache_bytes=node.memory.limit_bytes(Share.CACHES, _KEY_CACHE_FRACTION),
     )
     store = Store(

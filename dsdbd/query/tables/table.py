@@ -64,7 +64,7 @@ class Table(msgspec.Struct, frozen=True):
     def size_bytes(self) -> int:
         """Return the memory of the rows, without the dictionaries, which tables share."""
         arrays = (column.values.indices if is_dictionary(column) else column.values for column in self.columns.values())
-        return _KEY_BYTES * len(self) + sum(array.nbytes for array in arrays)
+        return _KEY_BYTES * len(self) + int(sum(array.nbytes for array in arrays))
 
     def with_columns(self, columns: Mapping[str, Column]) -> Table:
         """The same rows with other columns."""

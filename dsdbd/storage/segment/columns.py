@@ -50,7 +50,8 @@ class ColumnReader:
         self._id = file_id
         self._nanos = nanos
         rows = self.bounds[-1]
-        self.piece_rows = max(rows * cache.piece_bytes // max(int(self.sizes_bytes.sum()), 1), rows // len(groups), 1)
+        fitting_rows = rows * cache.piece_bytes // max(int(self.sizes_bytes.sum()), 1)
+        self.piece_rows: int = max(fitting_rows, rows // max(len(groups), 1), 1)
         """The rows that fit into a piece. Fewer rows than a row group has would be decoded repeatedly."""
 
     def groups_of(self, starts: Int64s, stops: Int64s) -> list[int]:
