@@ -49,6 +49,8 @@ class DroppedPoints(msgspec.Struct, frozen=True):
 
     reason: str
     count: int
+    limit: str = ""
+    """The limit on new series that rejected the points, if any."""
 
 
 class FieldTypes:

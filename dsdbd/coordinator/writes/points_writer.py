@@ -128,6 +128,7 @@ class PointsWriter:
         self.recent.add(database, points)
         if dropped:
             self.stats.write_partial += 1
+            self.admission.count_rejected(dropped)
         return dropped
 
     async def restore(
@@ -221,7 +222,7 @@ class PointsWriter:
         """
         began_s = time.monotonic()
         try:
-            if await self._write(database, policy, points, consistency):
+            if await self._write(database, policy, points, consistency, is_all_or_nothing=True):
                 return False
         except DSDBError as error:
             if time.monotonic() - began_s < _LATE_S:
@@ -280,12 +281,14 @@ class PointsWriter:
         *,
         has_keys: bool = False,
         keep_expired: bool = False,
+        is_all_or_nothing: bool = False,
     ) -> list[DroppedPoints]:
         """The whole path of a write in order; returns the points that were dropped.
 
         ``newest_version``: the greatest version of the rows, where each has its own; None where the write gets one.
         ``has_keys``: the values have the keys under which they are stored, as in a backup. ``keep_expired``: store
-        points that the retention policy is about to delete, too.
+        points that the retention policy is about to delete, too. ``is_all_or_nothing``: store nothing if a point is
+        dropped, because the caller sends the points again, and those without a timestamp would then be stored twice.
         """
         policy = self._policy(database, policy_name)
         if consistency is None and policy.consistency is not None:
@@ -301,7 +304,7 @@ class PointsWriter:
             is_copy=has_keys,
             keep_expired=keep_expired,
         )
-        if not points:
+        if not points or (dropped and is_all_or_nothing):
             return dropped
         rows = count_rows(points) // (_DENSE_ROWS if is_dense else 1)
         by_shard = await run_or_offload(rows, split_by_shard, points, policy.shard_groups, may_join=self._is_upgraded)

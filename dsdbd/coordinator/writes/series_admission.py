@@ -100,6 +100,12 @@ class SeriesAdmission:
 
     # --- the coordinator
 
+    def count_rejected(self, dropped: Sequence[DroppedPoints]) -> None:
+        """Add the outcome of a write to ``rejected_points``."""
+        for drop in dropped:
+            if drop.limit:
+                self.rejected_points[drop.limit] += drop.count
+
     async def filter(
         self, database: str, policy: RetentionPolicy, points: Sequence[Points]
     ) -> tuple[Sequence[Points], list[DroppedPoints]]:
@@ -125,8 +131,7 @@ class SeriesAdmission:
         if not count:
             return points, []
         what = f'series "{min(keys)[:_SHOWN_KEY_BYTES].decode(errors="replace")}"' if keys else "a field"
-        self.rejected_points[verdicts[0].cause] += count
-        return remaining, [DroppedPoints(f"cannot create {what}: {verdicts[0].reason}", count)]
+        return remaining, [DroppedPoints(f"cannot create {what}: {verdicts[0].reason}", count, verdicts[0].cause)]
 
     async def filter_new_fields(
         self, database: str, policy: RetentionPolicy, points: Sequence[Points]
@@ -139,13 +144,12 @@ class SeriesAdmission:
         rows = count_rows(points)
         remaining = await run_or_offload(rows, _without, points, frozenset(), policy)
         count = rows - count_rows(remaining)
-        self.rejected_points[MEMORY] += count
         reason = (
             f"cannot create a measurement or field: the names in the metadata have used their {max_bytes >> 20} MiB "
             "share of the memory budget; give the node more memory ([data] max-memory), or remove measurements that "
             "you no longer need with DROP MEASUREMENT"
         )
-        return remaining, [DroppedPoints(reason, count)] if count else []
+        return remaining, [DroppedPoints(reason, count, MEMORY)] if count else []
 
     def _must_reload(self, policy: RetentionPolicy, points: Sequence[Points]) -> bool:
         """Return whether the points can belong to a local shard that was unloaded."""
@@ -214,8 +218,9 @@ class SeriesAdmission:
         shard_ids = self._shards_of(database, store) if limit else frozenset()
         try:
             return await asyncio.to_thread(self._verdict, store, key_of(place), request, database, shard_ids, limit)
-        except OSError as error:
-            raise ShardUnavailable(f"the series of database {database!r} cannot be read: {error}") from error
+        except OSError:
+            # One owner's disk must not fail a write that the other owners can store.
+            return SeriesVerdict()
 
     def _verdict(
         self, store: Store, key: ShardKey, request: SeriesRequest, database: str, shard_ids: frozenset[int], limit: int

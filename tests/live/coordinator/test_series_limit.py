@@ -36,7 +36,7 @@ def test_limit_applies_to_new_series_of_one_database(cluster: Cluster) -> None:
     with ThreadPoolExecutor(8) as pool:
         dropped = list(pool.map(lambda host: write(node, lines(range(host, host + 2))), range(0, 16, 2)))
     assert sum(dropped) == 6 and series_count(node) == 10
-    assert node.metric("dsdb_series_rejected_points_total", reason="series_limit") >= 6
+    assert node.metric("dsdb_series_rejected_points_total", reason="series_limit") == 6
     # Another shard, after a restart.
     node.kill()
     node.start()
@@ -45,6 +45,11 @@ def test_limit_applies_to_new_series_of_one_database(cluster: Cluster) -> None:
     assert write(node, lines(range(1), name="new")) == 1
     assert node.rows("SHOW FIELD KEYS FROM new", db="d") == []
     assert write(node, lines(range(10)), "other") == 0
+    # Small requests are stored together. A rejection must not store the points of the other requests twice.
+    with ThreadPoolExecutor(8) as pool:
+        bodies = [f"cpu,host=h{0 if number % 2 else 99} once=1" for number in range(40)]
+        assert sum(pool.map(lambda body: node.write(body, db="other").status == 204, bodies)) == 20
+    assert node.metric("dsdb_storage_points_total") == 10 + 10 + 20
 
     host = node.rows("SHOW TAG VALUES WITH KEY = host", db="d")[0][1]
     node.rows(f"DROP SERIES WHERE host = '{host}'", db="d")
