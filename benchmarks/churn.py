@@ -13,6 +13,7 @@ returned a wrong result.
 from __future__ import annotations
 
 import argparse
+import itertools
 import re
 import sys
 import tempfile
@@ -177,9 +178,12 @@ class _Client:
         """Return whether the node has exactly the acknowledged points, by their count and their sum."""
         found: dict[str, Counter[tuple[int, int]]] = {"count": Counter(), "sum": Counter()}
         hours = range(_START_S // _SHARD_S, max(hour for hour, _ in self.counts) + 1)
-        for hour in hours:
+        # One query over all measurements would have a column for every field of every measurement.
+        is_wide = self.options.churn == "fields"
+        sources = [f"container_metric_{number}" for number in range(_METRICS)] if is_wide else ["/.*/"]
+        for hour, source in itertools.product(hours, sources):
             times = f"time >= {hour * _SHARD_S}s AND time < {(hour + 1) * _SHARD_S}s"
-            for series in self._series_of(f"SELECT count(*), sum(*) FROM /.*/ WHERE {times} GROUP BY generation"):
+            for series in self._series_of(f"SELECT count(*), sum(*) FROM {source} WHERE {times} GROUP BY generation"):
                 for column, value in zip(series["columns"][1:], series["values"][0][1:], strict=True):
                     found[column.partition("_")[0]][hour, int(series["tags"]["generation"])] += int(value or 0)
         is_equal = +found["count"] == +self.counts and +found["sum"] == +self.sums
@@ -201,7 +205,7 @@ def _churn(client: _Client, group: ControlGroup) -> None:
         client.tick(tick)
         peak_bytes = max(peak_bytes, group.anonymous_bytes())
         if (tick + 1) % report_ticks == 0:
-            index_bytes = int(client.node.metric("dsdb_series_index_bytes"))
+            index_bytes = int(client.node.metric("dsdb_memory_share_used_bytes", share="series"))
             print(
                 f"{(time.monotonic() - started_s) / 60:6.1f}  {group.anonymous_bytes() >> 20:10}  {peak_bytes >> 20:8}"
                 f"  {index_bytes >> 20:9}  {totals['series']:14,}  {totals['points']:15,}  "

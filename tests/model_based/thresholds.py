@@ -21,7 +21,7 @@ LOWERED: dict[str, dict[str, int]] = {
     "blocks.rows": {"_FEW": 1},
     "catalog.integer_map": {"_SPARE": 1},
     "catalog.sample_values": {"_MANY": 8},
-    "catalog.series_catalog": {"MOST_SERIES": 40, "_MOST_NEW": 6, "_FEW": 2, "_MAX_KNOWN": 2},
+    "catalog.series_catalog": {"MOST_SERIES": 40, "_MOST_NEW": 6, "_FEW": 2, "_MAX_KNOWN": 2, "_MAX_KNOWN_COLUMNS": 16},
     "compaction.policy": {"_SMALLEST_TIER_BYTES": 512},
     "digest.export": {"PIECE_BYTES": 256},
     "digest.versioned_rows": {"_PIECE_CELLS": 128, "_PIECE_ROWS": 16, "_TEXT_ROWS": 8, "_LEAST_ROWS": 8},
@@ -33,7 +33,8 @@ LOWERED: dict[str, dict[str, int]] = {
     "index.series_index": {"_FEW": 2},
     "index.series_table": {"_ZONE": 4},
     "index.tag_values": {"_FEW": 4, "_PATTERNS_KEPT": 2},
-    "measurement.column_names": {"_MOST_KEPT": 8},
+    "index_release": {"_MIN_CATALOG_BYTES": 1},
+    "measurement.column_names": {"_MOST_KEPT": 8, "_MAX_KEPT_KEY_BYTES": 128},
     "measurement.head_table": {
         "_FEW_ROWS": 3,
         "_SMALL_ROWS": 8,
@@ -66,6 +67,7 @@ LOWERED: dict[str, dict[str, int]] = {
     "segment.writer": {"_TRIAL_ROWS": 8},
     "shard.replica": {"_MANY": 2},
     "shard.shared_flush": {
+        "_MIN_SERIES_TO_MOVE": 4,
         "_LARGE": 128,
         "_MANY": 32,
         "_MANY_COLUMNS": 4,
@@ -76,6 +78,7 @@ LOWERED: dict[str, dict[str, int]] = {
     "shard.state": {"_FEW_VALUES": 16},
     "shard.tombstones": {"_FEW": 3},
     SETTINGS: {
+        "key_cache_bytes": 2048,
         "head_max_bytes": 32_768,
         "head_total_bytes": 131_072,
         "shared_values": 64,
@@ -116,6 +119,7 @@ EXTREME: dict[str, dict[str, int]] = {
 """Alternative values for the thresholds that the generated data rarely crosses at their value in ``LOWERED``."""
 
 NOT_LOWERED: dict[str, tuple[str, ...]] = {
+    "a default for indexes outside a store": ("index.accounting._DEFAULT_CACHE_BYTES",),
     "part of a file format or an encoding": (
         "blocks.hidden_times.NOTHING",
         "blocks.tombstone._FORMAT",
@@ -142,6 +146,25 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "wal.format._FORMAT",
     ),
     "an estimate of memory use, not a threshold": (
+        "catalog.field_numbers._FIELD_BYTES",
+        "catalog.field_numbers._MEASUREMENT_BYTES",
+        "catalog.series_catalog._KEY_BYTES",
+        "index.accounting._CACHE_ENTRY_BYTES",
+        "index.columns._CODE_BYTES",
+        "index.columns._COLUMN_BYTES",
+        "index.columns._DICTIONARY_BYTES",
+        "index.columns._SERIES_BYTES",
+        "index.columns._TABLE_BYTES",
+        "index.columns._VERBATIM_BYTES",
+        "index.series_index._EMPTY_BYTES",
+        "index.tag_values._MANY_BYTES",
+        "index_release._SERIES_PER_FIELD",
+        "shard.shared_flush._KEY_COPIES",
+        "shard.shared_flush._KEY_OVERHEAD_BYTES",
+        "shard.state._COLUMN_BYTES",
+        "shard.state._MEASUREMENT_BYTES",
+        "shard.state._RUN_BYTES",
+        "shard.state._SEGMENT_BYTES",
         "background.compactor._COPIES",
         "digest.export._ROW_BYTES",
         "digest.small_digests._GRID_BYTES",
@@ -156,6 +179,8 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "recovery._LARGE_RECORD_BYTES",
     ),
     "a ratio, which small data crosses as well": (
+        "index.accounting._MISSES_PER_CLEAR",
+        "index_release._UNUSED_FRACTION",
         "index.hash_table._FULL",
         "measurement.head_table._MAX_SPARSE",
         "reading.settled_rows._VALUES_SHARE",
@@ -164,6 +189,8 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "segment.column_cache._NEW_PARTS",
     ),
     "paces background work": (
+        "index_release._COUNT_PAUSE_FACTOR",
+        "index_release._COUNT_PAUSE_FACTOR_IF_SHORT",
         "background.flusher.STOP_THREADS",
         "background.flusher._BACKGROUND_THREADS",
         "background.flusher._MAX_PAUSES",
@@ -172,6 +199,12 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "segment.cache_snapshot._TRIAL_ROWS",
     ),
     "applies only to overload, a full disk or corruption, which the model does not cause": (
+        "catalog.series_memory.FULL_FRACTION",
+        "catalog.series_memory._READ_FACTOR",
+        "catalog.series_memory._RELEASE_FRACTION",
+        "index_release._UNUSED_FRACTION_IF_SHORT",
+        "settings.series_bytes",
+        "shard.directory._SMALL_FILE_FACTOR",
         "background.flusher._EARLY_DIVISOR",
         "background.flusher._MORE_BYTES",
         "bad_sectors._CHUNK_BYTES",

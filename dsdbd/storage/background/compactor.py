@@ -70,16 +70,23 @@ class Compactor:
         """Merge until ``stop``."""
         idle_round_s = time.monotonic() + _IDLE_ROUND_S
         while not self._closing.is_set():
-            shard = self._next(max(0.0, idle_round_s - time.monotonic()))
-            if shard is not None:
-                self._merge(shard, full=False)
+            # No variable refers to a shard during the wait: it would keep the series of a removed shard in memory.
+            self._merge_next(max(0.0, idle_round_s - time.monotonic()))
             if time.monotonic() >= idle_round_s:
                 idle_round_s = time.monotonic() + _IDLE_ROUND_S
-                for idle in self._idle_shards():
-                    self._merge(idle, full=True)
-                for shard in self._shards():
-                    if shard.tombstone_count:
-                        self._purge(shard)
+                self._idle_round()
+
+    def _merge_next(self, timeout_s: float) -> None:
+        shard = self._next(timeout_s)
+        if shard is not None:
+            self._merge(shard, full=False)
+
+    def _idle_round(self) -> None:
+        for idle in self._idle_shards():
+            self._merge(idle, full=True)
+        for shard in self._shards():
+            if shard.tombstone_count:
+                self._purge(shard)
 
     def _idle_shards(self) -> list[Shard]:
         before_s = time.time() - self._settings.full_merge_age_s
