@@ -11,7 +11,7 @@ help:            ## list the targets
 
 # With a C++ compiler and Python's headers it also builds the compiled modules, again after each change of its sources.
 # All modules are compiled: each start would do it again where the environment forbids Python to keep the result.
-$(STAMP): pyproject.toml setup.py constraints.txt $(wildcard $(foreach room,model/line_protocol query/functions,$(addprefix dsdbd/$(room)/*,.pyx .hpp)))
+$(STAMP): pyproject.toml setup.py constraints.txt $(shell find dsdbd -name '*.pyx' -o -name '*.hpp')
 	$(PYTHON) -m venv --without-pip $(VENV)
 	$(PYTHON) -m pip --python $(BIN)/python install --quiet --constraint constraints.txt --editable '.[dev]'
 	$(BIN)/python -m compileall -q -j 0 dsdbd dsdb_cli

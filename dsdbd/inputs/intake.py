@@ -6,7 +6,7 @@ import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, NamedTuple
 
-from dsdbd.coordinator.writes.backpressure import wait_for_memory
+from dsdbd.coordinator.writes.backpressure import check_cardinality, wait_for_memory
 from dsdbd.coordinator.writes.consistency import timeout_message
 from dsdbd.errors import OutcomeUnknown
 from dsdbd.meta.commands import CreateDatabase
@@ -93,6 +93,7 @@ class Intake:
             parsed = read(now_ns)
             if not parsed.rows:
                 return Decoded(parsed, None)
+            check_cardinality(self._node.memory, parsed.points)
             return Decoded(parsed, self.store_locally(parsed, destination, version, now_ns, in_thread=in_thread))
 
         if size_bytes <= inline_bytes:

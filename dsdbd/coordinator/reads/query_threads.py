@@ -8,8 +8,8 @@ from functools import partial
 from typing import TYPE_CHECKING, ParamSpec, TypeVar
 
 from dsdbd import query
-from dsdbd.query.memory import QueryMemory
 from dsdbd.system.control_group import cpu_count
+from dsdbd.system.query_memory import QueryMemory
 
 if TYPE_CHECKING:
     from asyncio import Future

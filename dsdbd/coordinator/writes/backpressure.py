@@ -1,4 +1,4 @@
-"""Slows writers down while the node is short of memory, before it rejects their writes."""
+"""Fits writes into the memory budget: slows writers down, and rejects the writes that do not fit."""
 
 from __future__ import annotations
 
@@ -6,12 +6,36 @@ import asyncio
 import time
 from typing import TYPE_CHECKING
 
+from dsdbd.errors import BodyTooLarge
+from dsdbd.model.samples import Samples
+from dsdbd.system.memory_budget import Share
+
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
+    from dsdbd.model.columns import Points
+    from dsdbd.system.memory_budget import MemoryBudget
 
 _POLL_INTERVAL_S = 0.02
+_SERIES_BYTES, _FIELD_BYTES = 600, 2_500
+"""The peak memory for storing a new series and a new field, including their flush and the metadata."""
+
+
+def check_cardinality(memory: MemoryBudget, points: Sequence[Points]) -> None:
+    """Raise BodyTooLarge if a single write could overrun the series index, which is only checked between writes."""
+    if type(points) is Samples:
+        series, fields = len(points.keys), len(points.fields)
+    else:
+        series, fields = sum(len(part.series) for part in points), sum(len(part.fields) for part in points)
+    share_bytes = memory.limit_bytes(Share.SERIES)
+    for count, size_bytes, what in ((series, _SERIES_BYTES, "series"), (fields, _FIELD_BYTES, "fields")):
+        if count * size_bytes > share_bytes:
+            raise BodyTooLarge(
+                f"Request Entity Too Large: with a memory budget of {memory.total_bytes >> 20} MiB ({memory.source}), "
+                f"this node accepts at most {share_bytes // size_bytes} different {what} per request, and this "
+                f"request has {count}; send smaller batches"
+            )
 
 
 async def wait_for_memory(node: LocalNode, must_wait: Callable[[], bool] = lambda: False) -> None:

@@ -20,6 +20,7 @@ _MAX_VARINT_BYTES = 5
 _GZIP = 16 + zlib.MAX_WBITS
 GZIP_MAGIC = b"\x1f\x8b\x08"
 _HEADER_BYTES = 10
+TOO_LARGE = "Request Entity Too Large"
 
 
 async def read_body(
@@ -117,4 +118,4 @@ _UNPACKERS = {"gzip": unpack, "snappy": unpack_snappy}
 
 
 def _too_large() -> BodyTooLarge:
-    return BodyTooLarge("Request Entity Too Large")
+    return BodyTooLarge(TOO_LARGE)

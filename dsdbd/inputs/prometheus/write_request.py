@@ -38,8 +38,7 @@ class RemoteWriteReader:
 
     def size_bytes(self) -> int:
         """Return the estimated memory of the cached labels."""
-        # An extension module that was built from older sources does not report its size.
-        return self._known.size_bytes + getattr(self._plain, "size_bytes", 0)
+        return self._known.size_bytes + (0 if self._plain is None else self._plain.size_bytes)
 
     def clear(self) -> None:
         """Forget all labels. Requests that are being read keep the previous caches."""

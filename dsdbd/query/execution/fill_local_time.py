@@ -9,11 +9,11 @@ import numpy as np
 from dsdbd.errors import RequestError
 from dsdbd.limits import MAX_QUERY_BUCKETS
 from dsdbd.model.columns import Int64s
-from dsdbd.query import memory
 from dsdbd.query.logical_plan import SelectPlan
 from dsdbd.query.tables.sorting import run_lengths, run_starts
 from dsdbd.query.tables.table import Table
 from dsdbd.query.time_zones import list_bucket_starts
+from dsdbd.system import query_memory
 
 
 def lay_out_local_rows(
@@ -67,7 +67,7 @@ def check_filled_rows(plan: SelectPlan, rows: int) -> None:
             f"the query makes {rows} rows of groups and buckets, the limit is {MAX_QUERY_BUCKETS}; use a longer "
             "interval, a shorter range, fewer groups or fill(none)"
         )
-    memory.reserve(rows * 8 * (2 + len(plan.calls)))
+    query_memory.reserve(rows * 8 * (2 + len(plan.calls)))
 
 
 def _step_through(due: Int64s, buckets: Int64s, start: int, ascending: bool) -> tuple[Int64s, Int64s]:

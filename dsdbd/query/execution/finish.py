@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
-from dsdbd.query import memory
 from dsdbd.query.cancel import never_cancelled
 from dsdbd.query.execution.aggregate_state import AggregateStates, final_values
 from dsdbd.query.execution.fill import carry_forward, fill_buckets, fill_calls
@@ -24,6 +23,7 @@ from dsdbd.query.tables.column_ops import fill_missing, take_or_missing
 from dsdbd.query.tables.series_rows import SeriesBlock
 from dsdbd.query.tables.sorting import run_lengths, run_starts
 from dsdbd.query.tables.table import NO_SERIES_KEYS, Table, align_groups
+from dsdbd.system import query_memory
 
 _KEEP_ORDER_IN_BUCKET = MULTI_POINT_SELECTORS | {"distinct"}
 
@@ -39,7 +39,7 @@ def finish(
     states, tables = partial.states, partial.tables
     if (states is None or not len(states)) and all(table is None or not len(table) for table in tables):
         return
-    memory.reserve(partial.size_bytes())
+    query_memory.reserve(partial.size_bytes())
     if not plan.calls:
         assert tables[0] is not None
         yield from _series_block(plan, _apply_limits(plan, _in_answer_order(plan, tables[0])), {})

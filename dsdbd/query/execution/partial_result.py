@@ -8,13 +8,13 @@ import msgspec
 
 from dsdbd.errors import CorruptData, RequestError
 from dsdbd.limits import MAX_QUERY_ROWS
-from dsdbd.query import memory
 from dsdbd.query.execution.aggregate_state import AggregateStates, concat_states, fold_states, state_names
 from dsdbd.query.execution.raw_points import limit_rows
 from dsdbd.query.execution.wire_format import decode_parts, encode_parts
 from dsdbd.query.functions import aggregates
 from dsdbd.query.logical_plan import SelectPlan
 from dsdbd.query.tables.table import Table, concat_tables, sort_table
+from dsdbd.system import query_memory
 
 _FOLD_ROWS = 1 << 20
 """Number of collected state rows from which they are folded."""
@@ -62,9 +62,9 @@ class PartialCollector(msgspec.Struct):
             self.state_rows += len(states)
             self.state_bytes += states.size_bytes()
             new_rows = self.state_rows - self.folded_rows
-            is_large = new_rows > _FOLD_ROWS or self.state_bytes > memory.slice_bytes()
+            is_large = new_rows > _FOLD_ROWS or self.state_bytes > query_memory.slice_bytes()
             if len(self.states) > 1 and is_large and new_rows > self.folded_rows:
-                memory.reserve(self.state_bytes + self.table_bytes)
+                query_memory.reserve(self.state_bytes + self.table_bytes)
                 self.states = [self._fold_states()]
                 self.state_rows = self.folded_rows = len(self.states[0])
                 self.state_bytes = self.states[0].size_bytes()
@@ -74,10 +74,10 @@ class PartialCollector(msgspec.Struct):
                 self.rows += len(table)
                 self.table_bytes += table.size_bytes()
         rows, size_bytes = self.rows + self.state_rows, self.table_bytes + self.state_bytes
-        if self.most_rows and (rows > self.most_rows or size_bytes > memory.slice_bytes()):
+        if self.most_rows and (rows > self.most_rows or size_bytes > query_memory.slice_bytes()):
             raise TooManyRows(f"a slice of the result has {rows} rows and {size_bytes} bytes")
         _check_rows(rows)
-        memory.reserve(size_bytes)
+        query_memory.reserve(size_bytes)
 
     def _fold_states(self) -> AggregateStates:
         return fold_states(self.plan.calls, concat_states(self.states), self.plan.grid_ns)

@@ -9,13 +9,13 @@ import msgspec
 import pyarrow as pa
 
 from dsdbd.errors import CorruptData
-from dsdbd.query import memory
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.execution.partial_result import TooManyRows
 from dsdbd.query.execution.scan import ScannedRows
 from dsdbd.query.logical_plan import SelectPlan
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.tables.column_ops import is_dictionary
+from dsdbd.system import query_memory
 
 TIME = "time"
 
@@ -75,9 +75,9 @@ def read_batches(
         batches.append(batch)
         rows += batch.num_rows
         size_bytes += sum((one.indices if pa.types.is_dictionary(one.type) else one).nbytes for one in batch.columns)
-        if most_rows and (rows > most_rows or size_bytes > memory.slice_bytes()):
+        if most_rows and (rows > most_rows or size_bytes > query_memory.slice_bytes()):
             raise TooManyRows(f"a slice of the result has {rows} rows and {size_bytes} bytes")
-        memory.reserve(size_bytes)
+        query_memory.reserve(size_bytes)
     return RowBatches(batches)
 
 

@@ -16,8 +16,8 @@ from dsdbd.errors import CorruptData, RequestError
 from dsdbd.limits import MAX_WILDCARD_TAGS
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.model.string_dictionary import StringDictionary
-from dsdbd.query import memory
 from dsdbd.storage.index.series_index import SeriesIndex
+from dsdbd.system import query_memory
 
 _MAX_PLAIN_LIST = 256
 """Up to this many strings travel as a list, more as a compressed Arrow stream."""
@@ -44,7 +44,7 @@ class NameListing:
             if len(texts):
                 found.setdefault(group, []).append(texts)
                 self._size_bytes += 0 if isinstance(texts, list) else texts.nbytes
-        memory.reserve(self._size_bytes)
+        query_memory.reserve(self._size_bytes)
 
     def add_names(self, names: Iterable[str]) -> None:
         """Add measurements without groups."""

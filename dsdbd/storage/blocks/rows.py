@@ -16,6 +16,7 @@ from dsdbd.model.columns import Bools, Column, Int64s, concat_columns
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.versions import NODES
 from dsdbd.storage.blocks.row_ranges import slice_column
+from dsdbd.system import query_memory
 
 _FEW = 8
 
@@ -95,6 +96,8 @@ def concat_fields(
             if (column := fields[key]).type is types[key]:
                 found[key].append((rows, column))
         rows += count
+    # Sparse rows become dense here, which can take far more memory than the parts have.
+    query_memory.reserve(8 * (rows * len(types) - sum(len(column) for cells in found.values() for _, column in cells)))
     for key, field_type in types.items():
         yield key, _concat_field(found.pop(key), field_type, rows)
 

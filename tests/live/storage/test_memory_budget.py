@@ -77,6 +77,27 @@ def test_a_body_that_cannot_fit_is_rejected_with_the_reason(nodes, encoding):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("line", "what"), [("many,t={} v=1\n", "series"), ("many{} v=1\n", "series"), ("many f{}=1\n", "fields")]
+)
+def test_a_write_that_could_overrun_the_index_is_rejected(nodes, line, what):
+    response = nodes[1].write("".join(map(line.format, range(30_000))), db="d")
+    assert response.status == 413 and f"different {what} per request" in response.json["error"]
+    assert not nodes[1].rows("SHOW MEASUREMENTS WITH MEASUREMENT =~ /many/", db="d")
+
+
+@pytest.mark.slow
+def test_sparse_fields_that_cannot_be_joined_fail_with_the_reason(nodes):
+    small = nodes[1]
+    for first in range(0, 30_000, 1_000):
+        lines = (f"sparse f{at // 20}=1 {at}\n" for at in range(first, first + 1_000))
+        assert small.write("".join(lines), db="d").status == 204
+    assert small.rows("SELECT count(f7) FROM sparse", db="d")[0][1] == 20
+    result = small.query("SELECT count(*) FROM sparse", db="d")["results"][0]
+    assert "memory budget of 192 MiB" in result["error"]
+
+
+@pytest.mark.slow
 def test_metrics_report_each_share(nodes):
     small = nodes[1]
     assert small.metric("dsdb_memory_budget_bytes") == 192 << 20

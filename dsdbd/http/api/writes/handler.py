@@ -11,7 +11,7 @@ from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.coordinator.writes.consistency import client_error
 from dsdbd.errors import BodyTooLarge, DSDBError, NotFound, RequestError
 from dsdbd.http.api.writes.formats import BodyFormat
-from dsdbd.http.server.request_body import GZIP_MAGIC, read_body, unpack
+from dsdbd.http.server.request_body import GZIP_MAGIC, TOO_LARGE, read_body, unpack
 from dsdbd.inputs.intake import INLINE_BYTES
 from dsdbd.limits import MAX_WRITE_BYTES_HELD
 from dsdbd.system.memory_budget import Share
@@ -67,9 +67,9 @@ class WriteHandler:
 
     def explain(self, error: DSDBError) -> DSDBError:
         """Return the error of a write, with the reason added if the memory budget has reduced the body size limit."""
-        if not isinstance(error, BodyTooLarge) or self._node.config.http.max_body_size_bytes <= self.max_body_bytes():
+        memory, is_reduced = self._node.memory, self.max_body_bytes() < self._node.config.http.max_body_size_bytes
+        if not (is_reduced and isinstance(error, BodyTooLarge) and error.message == TOO_LARGE):
             return error
-        memory = self._node.memory
         return BodyTooLarge(
             f"{error.message}: with a memory budget of {memory.total_bytes >> 20} MiB ({memory.source}), this node "
             f"accepts at most {self.max_body_bytes()} bytes per request; send smaller batches"
