@@ -95,7 +95,7 @@ class SeriesAdmission:
 
     def _checks(self) -> Iterator[Check]:
         store = self._storage.opened
-        if store is not None and store.index.memory.is_full:
+        if store is not None and not store.index.memory.accepts_new_series:
             yield Check("series", WARN, f"new series are rejected: {self._memory_reason(store)}")
 
     # --- the coordinator
