@@ -262,3 +262,29 @@ def test_reads_are_correct_while_series_are_released(tmp_path: Path, seed: int) 
             assert scan(store.shard(shard_id), name) == model.rows()
     finally:
         store.close()
+
+
+def test_file_kept_for_a_running_read_does_not_restore_deleted_rows_after_a_restart(tmp_path: Path) -> None:
+    store = open_store(tmp_path)
+    try:
+        for version, name in enumerate(("m", "n"), 1):
+            put(store, version, [("a", 1, {"f": 1.0}), ("a", 2, {"f": 2.0})], measurement=name)
+            store.flush()
+        shard = store.shard(1)
+        reader, files = whole(shard), parquet_files(store)
+        store.index.move_to_new_catalog([shard])
+        shard.load()
+        shard.merge(full=True)
+        assert not shard.state.segments() and files < parquet_files(store)
+        store.delete(KEY, [Tombstone("m", None, 1, 1, 3)])
+    finally:
+        store.close(flush_s=10)
+    del reader
+    store = open_store(tmp_path)
+    try:
+        shard = store.shard(1)
+        shard.purge(MAX_NS)
+        assert shard.expire_tombstones(MAX_NS) == 0
+        assert [row[1] for row in scan(shard)] == [2]
+    finally:
+        store.close()

@@ -206,7 +206,9 @@ class Shard:
             names = {tombstone.measurement for tombstone in tombstones}
             with state.lock:
                 shared = [rows for name in names for rows in state.shared_rows_of(name)]
-            state.tombstones.add(tombstones, state.segments(), shared)
+            # A replaced file stays on disk while it is being read, and would be served again after a restart.
+            unserved = {name: _unserved_files(state, name) for name in names}
+            state.tombstones.add(tombstones, state.segments(), shared, unserved)
             for name in names:
                 state.drop_deleted_rows(name)
             self.deletes += 1
@@ -248,8 +250,7 @@ class Shard:
                 if measurement is not None and measurement.directory.is_dir():
                     # A removed file must not come back after a power cut, when its tombstones are gone.
                     durable_files.fsync_dir(measurement.directory)
-                    numbers = {parse_segment_name(path.name) for path in measurement.directory.iterdir()} - {None}
-                    if not numbers <= files:
+                    if not _file_numbers(measurement.directory) <= files:
                         continue
                 state.tombstones.expire(name, min(horizon, oldest), files | shared)
             return len(state.tombstones.all)
@@ -377,6 +378,21 @@ class Shard:
         sizes = ShardSizes(len(files), sum(files), measurements, series, has_deleted)
         self._sizes = now, sizes
         return sizes
+
+
+def _file_numbers(directory: Path) -> set[tuple[int, int]]:
+    """Return the numbers of the segment files in a directory. Raises OSError."""
+    return {numbers for path in directory.iterdir() if (numbers := parse_segment_name(path.name)) is not None}
+
+
+def _unserved_files(state: ShardState, name: str) -> set[tuple[int, int]]:
+    """Return the numbers of a measurement's files that are on disk but not in use; needs the lock of the files."""
+    with state.lock:
+        measurement = state.made.get(name)
+        served = set() if measurement is None else {(one.low, one.high) for one in measurement.segments}
+    if measurement is None or not measurement.directory.is_dir():
+        return set()
+    return _file_numbers(measurement.directory) - served
 
 
 def _may_have_older_rows(batch: Batch) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 import numpy as np
 from msgspec.structs import replace
@@ -74,11 +74,21 @@ class ShardTombstones:
         # The file can end with a partial line, so the next change must rewrite it.
         self._appended = len(tombstones)
 
-    def add(self, tombstones: Iterable[Tombstone], segments: Sequence[Segment], shared: Sequence[SharedRows]) -> None:
-        """Delete rows of all segments, of memory, and those that still arrive. Raises OSError, Overloaded."""
+    def add(
+        self,
+        tombstones: Iterable[Tombstone],
+        segments: Sequence[Segment],
+        shared: Sequence[SharedRows],
+        unserved: Mapping[str, Iterable[tuple[int, int]]],
+    ) -> None:
+        """Delete rows of all segments, of memory, and those that still arrive. Raises OSError, Overloaded.
+
+        ``unserved``: the numbers of each measurement's other files on disk, which a restart may load.
+        """
         new = []
         for tombstone in tombstones:
             files = frozenset((segment.low, segment.high) for segment in segments if _overlap(tombstone, segment))
+            files = files.union(unserved[tombstone.measurement])
             if any(_overlap(tombstone, rows) for rows in shared):
                 files |= {SHARED_NUMBERS}
             if self.merge_output is not None and self.merge_output[0] == tombstone.measurement:
