@@ -17,11 +17,13 @@ from dsdbd.limits import MAX_MOVES_PER_COMMAND
 from dsdbd.meta.commands import BeginMoves, ShardMove
 from dsdbd.meta.placement.cluster_load import BYTES, MEASURES, ClusterLoad, largest_first
 from dsdbd.meta.refusals import shard_list
+from dsdbd.meta.state import lookups
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Mapping
+    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
     from dsdbd.meta.state import MetaState
+    from dsdbd.meta.state.lookups import ShardPlace
 
 TOLERANCE = 0.05
 """Nodes within a twentieth of the mean load count as balanced: moving more would cost more than it gains."""
@@ -54,6 +56,28 @@ class MovePlan(NamedTuple):
         """The moves as commands of bounded size."""
         for start in range(0, len(self.moves), MAX_MOVES_PER_COMMAND):
             yield BeginMoves(self.moves[start : start + MAX_MOVES_PER_COMMAND])
+
+
+def safe_removals(
+    removals: Sequence[tuple[int, int]], planned: MetaState, find: Callable[[int], ShardPlace | None]
+) -> Iterator[tuple[int, int]]:
+    """Yield the removals of a plan, except for shards that have lost an owner which the plan meant to keep.
+
+    Each removal is checked when it is requested, because another plan can remove replicas concurrently.
+
+    Args:
+        removals: The shard ID and the owner of each replica to remove.
+        planned: The metadata on which the plan is based.
+        find: Finds a shard in the current metadata.
+
+    """
+    kept = {place.shard.id: set(place.shard.owners) for place in lookups.stored_shards(planned)} if removals else {}
+    for shard_id, owner in removals:
+        kept[shard_id].discard(owner)
+    for shard_id, owner in removals:
+        place = find(shard_id)
+        if place is not None and kept[shard_id].issubset(place.shard.owners):
+            yield shard_id, owner
 
 
 def plan_add(

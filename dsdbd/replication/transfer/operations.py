@@ -348,13 +348,13 @@ class ShardOperations:
     async def _apply(self, request: OperationRequest) -> dict[str, Any]:
         await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
         stored = await self.stored_shards()
-        plan = self._plan(request, stored)
+        state, plan = self._node.metadata.state, self._plan(request, stored)
         if plan.refusals:
             raise MembershipRefused("; ".join(plan.refusals))
         await self._mark(request)
         for command in plan.commands():
             await self._node.metadata.propose(command)
-        for shard_id, owner in plan.removals:
+        for shard_id, owner in move_plans.safe_removals(plan.removals, state, self._node.shards.get):
             await self._node.metadata.propose(RemoveShardOwner(shard_id, owner))
         document = self._document(request, plan, stored)
         done = not plan.moves and not plan.removals and await self._is_done(request, stored)

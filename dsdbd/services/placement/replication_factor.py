@@ -89,9 +89,10 @@ class ReplicationFactor(LeaderJob):
     async def _remove_surplus(self) -> None:
         """Remove replicas beyond the replication factor; each node deletes its files when an owner holds all points."""
         sizes = await self._sizes()
-        plan = move_plans.plan_surplus(self._node.metadata.state, sizes, self._complete_nodes())
+        state = self._node.metadata.state
+        plan = move_plans.plan_surplus(state, sizes, self._complete_nodes())
         freed = plan.removals[:_MAX_REMOVALS]
-        for shard_id, owner in freed:
+        for shard_id, owner in move_plans.safe_removals(freed, state, self._node.shards.get):
             if await self.propose(RemoveShardOwner(shard_id, owner)):
                 self.counters["copiesGivenUp"] += 1
         log.info("surplus replicas removed", copies=len(freed), waiting=len(plan.removals) - len(freed))
@@ -115,7 +116,7 @@ class ReplicationFactor(LeaderJob):
                     waiting=len(plan.moves) - len(ordered.moves),
                     size_bytes=ordered.size_bytes,
                 )
-        for shard_id, owner in plan.removals[:room]:
+        for shard_id, owner in move_plans.safe_removals(plan.removals[:room], state, self._node.shards.get):
             if await self.propose(RemoveShardOwner(shard_id, owner)):
                 self.counters["copiesGivenUp"] += 1
 

@@ -259,6 +259,21 @@ def test_no_plan_uses_nodes_that_are_down_or_draining_as_receivers(nodes, groups
         assert all(len(set(nodes)) == len(nodes) >= 2 for nodes in owners(trial.state).values())
 
 
+def test_concurrent_plans_do_not_remove_too_many_replicas():
+    machine = cluster(3, 4, 3)
+    machine.give(c.UpdateRetentionPolicy("d", "autogen", replica_n=2))
+    planned = machine.state
+    first, second = (move_plans.plan_drain(planned, {}, (), node_id).removals for node_id in (1, 2))
+
+    def find(shard_id):
+        return next(place for place in lookups.stored_shards(machine.state) if place.shard.id == shard_id)
+
+    for removals in (first[:2], second, first[2:]):
+        for shard_id, owner in move_plans.safe_removals(removals, planned, find):
+            assert machine.give(c.RemoveShardOwner(shard_id, owner)).ok
+    assert sorted(sorted(nodes) for nodes in owners(machine.state).values()) == [[1, 3], [1, 3], [2, 3], [2, 3]]
+
+
 def test_surplus_copies_of_a_drained_node_are_removed_without_a_replacement():
     machine = cluster(3, 4, 3)
     assert (
