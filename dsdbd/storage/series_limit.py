@@ -53,7 +53,7 @@ class _DatabaseSeries:
                 for value in new.tolist():
                     self.reserved.pop(value, None)
 
-    def admit(self, hashes: Int64s, limit: int) -> tuple[Bools, Bools]:
+    def admit(self, hashes: Int64s, limit: int, skipped: Bools | None) -> tuple[Bools, Bools]:
         """Reserve room for new series. Return which series are stored already, and which are rejected."""
         now_s = time.monotonic()
         with self.lock:
@@ -63,7 +63,7 @@ class _DatabaseSeries:
                 return known, rejected
             if self.reserved and next(iter(self.reserved.values())) < now_s:
                 self.reserved = {value: until_s for value, until_s in self.reserved.items() if until_s >= now_s}
-            new = np.flatnonzero(~known)
+            new = np.flatnonzero(~known if skipped is None else ~(known | skipped))
             for position, value in zip(new.tolist(), hashes[new].tolist(), strict=True):
                 if self.reserved.pop(value, None) is not None or len(self.stored) + len(self.reserved) < limit:
                     self.reserved[value] = now_s + _RESERVATION_S
@@ -87,11 +87,13 @@ class SeriesLimit:
         self._databases: dict[str, _DatabaseSeries] = {}
         self._by_shard: dict[int, _DatabaseSeries] = {}
 
-    def admit(self, database: str, shard_ids: frozenset[int], keys: Sequence[bytes], limit: int) -> tuple[Bools, Bools]:
+    def admit(
+        self, database: str, shard_ids: frozenset[int], keys: Sequence[bytes], limit: int, skipped: Bools | None = None
+    ) -> tuple[Bools, Bools]:
         """Reserve room for new series. Return which series are stored already, and which are rejected.
 
-        ``shard_ids``: all shards of the database, without those that were dropped. Can read all of them. Raises
-        OSError.
+        ``shard_ids``: all shards of the database, without those that were dropped. ``skipped`` marks the keys that need
+        no room. Can read all shards. Raises OSError.
         """
         series, hashes = self._track(database, shard_ids), _hashes(keys)
         with series.lock:
@@ -104,7 +106,7 @@ class SeriesLimit:
                 with series.lock:
                     series.stored, series.is_stale, series.uncounted = HashTable(), False, set(series.shard_ids)
             self._count(series)
-            return series.admit(hashes, limit)
+            return series.admit(hashes, limit, skipped)
 
     def _track(self, database: str, shard_ids: frozenset[int]) -> _DatabaseSeries:
         with self._lock:

@@ -12,6 +12,7 @@ _BUDGET_PARTS = {
     "head_total_bytes": (Share.ROWS, 1 / 2),
     # A flush copies the rows about twice, and a compaction holds about four copies of its row groups.
     "head_max_bytes": (Share.COMPACTION, 1 / 3),
+    "head_shard_hard_bytes": (Share.COMPACTION, 2 / 3),
     "merge_memory_bytes": (Share.COMPACTION, 1 / 4),
     "row_group_bytes": (Share.COMPACTION, 1 / 32),
     # The footer of a segment, which readers hold in memory, grows with the number of its row groups.
@@ -42,6 +43,7 @@ class StoreSettings(msgspec.Struct, frozen=True):
     ``head_max_bytes``: memory of the rows of one shard above which they are flushed to segments.
     ``head_total_bytes``: the same for all shards together; the largest are flushed first.
     ``head_hard_bytes``: memory of unflushed and queued rows above which writes are refused as Overloaded.
+    ``head_shard_hard_bytes``: memory of the rows of one shard above which writes wait, so that its flush fits.
     ``flush_age_s``: a shard without a write for so long is flushed, which also bounds the replay of a start.
     ``shared_values``: a measurement with at most so many values in a shard shares its file with others.
     ``wal_segment_bytes``: a log file is closed when it has grown past this.
@@ -66,6 +68,7 @@ class StoreSettings(msgspec.Struct, frozen=True):
     head_max_bytes: int = 64 << 20
     head_total_bytes: int = 256 << 20
     head_hard_bytes: int = 512 << 20
+    head_shard_hard_bytes: int = 1 << 40
     flush_age_s: float = 600.0
     shared_values: int = 100_000
     wal_segment_bytes: int = 64 << 20

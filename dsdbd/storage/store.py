@@ -248,10 +248,16 @@ class Store:
 
     def has_room(self) -> bool:
         """Return whether the rows in memory leave room for another write."""
-        if self._flusher.head_bytes + self._commits.queue_bytes <= self._settings.head_hard_bytes:
-            return True
-        self._flusher.measure_if_old()
-        return self._flusher.head_bytes + self._commits.queue_bytes <= self._settings.head_hard_bytes
+        if not self._heads_fit():
+            self._flusher.measure_if_old()
+        return self._heads_fit()
+
+    def _heads_fit(self) -> bool:
+        flusher, settings = self._flusher, self._settings
+        return (
+            flusher.head_bytes + self._commits.queue_bytes <= settings.head_hard_bytes
+            and flusher.largest_head_bytes <= settings.head_shard_hard_bytes
+        )
 
     def is_catching_up(self) -> bool:
         """Return whether a write should wait, because there is no room now but flushes are making room."""

@@ -8,6 +8,7 @@ exhausted, and new work has to wait or is rejected.
 from __future__ import annotations
 
 import enum
+import gc
 import math
 import os
 import threading
@@ -49,8 +50,12 @@ _PERCENT = {
 }
 PROGRAM_BYTES = 96 << 20
 """The memory of an idle daemon, including its code. The shares divide the rest."""
-_RELEASE_PERCENT, _EXHAUSTED_PERCENT = 65, 80
-"""The remainder is for work that is already running, for program code, and for the page cache."""
+_HEADROOM_PERCENT, _MIN_HEADROOM_BYTES = 20, 64 << 20
+"""The memory that is left for work that is already running, for program code, and for the page cache."""
+_RELEASE_PERCENT = 80
+"""The part of the exhaustion threshold above which memory is released."""
+_COLLECT_PAUSE_FACTOR = 20
+"""Garbage collections under pressure are this many times their duration apart."""
 _MEASUREMENT_AGE_S = 0.005
 _RELEASE_INTERVAL_S = 0.1
 _WARNING_S = 5.0
@@ -80,6 +85,9 @@ class MemoryBudget:
         self.total_bytes, self.source = available_memory()
         if 0 < configured_bytes <= self.total_bytes:
             self.total_bytes, self.source = configured_bytes, "[data] max-memory"
+        headroom_bytes = max(self.total_bytes * _HEADROOM_PERCENT // 100, _MIN_HEADROOM_BYTES)
+        self._threshold_bytes = max(self.total_bytes - headroom_bytes, self.total_bytes * 2 // 3)
+        self._next_collection_s = -math.inf
         self.releases = self.rejections = 0
         self._rejected_s = -math.inf
         self._meters: dict[Share, list[Callable[[], int]]] = {share: [] for share in Share}
@@ -113,18 +121,27 @@ class MemoryBudget:
         now_s = time.monotonic()
         if now_s - self._measured_s > _MEASUREMENT_AGE_S:
             self._measured_s, self._used_bytes = now_s, self.measured_bytes()
-        release_above_bytes = self.total_bytes * _RELEASE_PERCENT // 100 - size_bytes
-        if self._used_bytes > release_above_bytes:
-            with self._releasing:
+        release_above_bytes = self._threshold_bytes * _RELEASE_PERCENT // 100 - size_bytes
+        # Only a caller that would be rejected waits for a release in another thread.
+        is_exhausted = self._used_bytes + size_bytes > self._threshold_bytes
+        if self._used_bytes > release_above_bytes and self._releasing.acquire(blocking=is_exhausted):
+            try:
                 if time.monotonic() - self._released_s > _RELEASE_INTERVAL_S:
                     self._release(release_above_bytes)
-        return self._used_bytes + size_bytes <= self.total_bytes * _EXHAUSTED_PERCENT // 100
+            finally:
+                self._releasing.release()
+        return self._used_bytes + size_bytes <= self._threshold_bytes
 
     def is_exhausted(self) -> bool:
         """Return whether new work has to wait for memory; see ``has_room``."""
         return not self.has_room(0)
 
     def _release(self, goal_bytes: int) -> None:
+        started_s = time.monotonic()
+        if started_s > self._next_collection_s:
+            # Python schedules collections by object counts, so the traceback of a failed request can hold its body.
+            gc.collect()
+            self._next_collection_s = started_s + _COLLECT_PAUSE_FACTOR * (time.monotonic() - started_s)
         return_freed_memory()
         if self.measured_bytes() > goal_bytes:
             self.releases += 1
@@ -143,12 +160,12 @@ class MemoryBudget:
             return [f"requests are being rejected because {budget} is exhausted; reduce the load or add memory"]
         return []
 
-    def rejection(self, what: str) -> Overloaded:
+    def rejection(self, what: str, remedy: str = "send fewer requests concurrently") -> Overloaded:
         """Count a rejection, and return its error. ``what`` says what happened to the request."""
         self.rejections += 1
         self._rejected_s = time.monotonic()
         return Overloaded(
             f"{what}: this node uses {self.measured_bytes() >> 20} MiB of its memory budget of "
-            f"{self.total_bytes >> 20} MiB ({self.source}); retry later, and if this persists, send fewer requests "
-            "concurrently or give the node more memory"
+            f"{self.total_bytes >> 20} MiB ({self.source}); retry later, and if this persists, {remedy} or give the "
+            "node more memory"
         )

@@ -55,7 +55,8 @@ class QueryMemory:
         # The results that the thread holds are measured already.
         if not self._budget.has_room(self._total_bytes() * (_COPIES - 1) // _COPIES):
             del self._reserved_bytes[thread]
-            raise self._budget.rejection("the query was cancelled")
+            what = f"the query was cancelled because the {size_bytes >> 20} MiB that it needs are not available"
+            raise self._budget.rejection(what, "select less data, run fewer queries concurrently,")
 
     def _total_bytes(self) -> int:
         return sum(list(self._reserved_bytes.values()))

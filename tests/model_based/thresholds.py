@@ -213,6 +213,7 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "compaction.merge._RESERVE_BYTES",
         "segment.reader._SANE_BYTES",
         "settings.head_hard_bytes",
+        "settings.head_shard_hard_bytes",
         "settings.queue_max_bytes",
         "settings.reserve_bytes",
         "store._MAX_PROBLEMS",

@@ -16,7 +16,7 @@ import msgspec
 from dsdbd import query
 from dsdbd.cluster.rpc.message_codec import encode
 from dsdbd.coordinator.reads.read_options import ReadLevel
-from dsdbd.errors import CopyBehind, NotFound, NotOwner, RequestError, ShardUnavailable, Unavailable
+from dsdbd.errors import CopyBehind, NotFound, NotOwner, Overloaded, RequestError, ShardUnavailable, Unavailable
 from dsdbd.meta.state import lookups
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
@@ -101,6 +101,8 @@ class _Failures(msgspec.Struct):
     reasons: dict[int, str] = msgspec.field(default_factory=dict)
     corrected: Counter[tuple[int, int]] = msgspec.field(default_factory=Counter)
     behind: set[tuple[int, int]] = msgspec.field(default_factory=set)
+    overloaded: set[int] = msgspec.field(default_factory=set)
+    """The shards of which an owner was reachable but had no capacity."""
 
     def has_others(self, owner: int, place: ShardPlace) -> bool:
         """Whether another owner of the shard can still be asked."""
@@ -115,6 +117,8 @@ class _Failures(msgspec.Struct):
         for place in places:
             shard_id = place.shard.id
             self.reasons[shard_id] = error.message
+            if isinstance(error, Overloaded):
+                self.overloaded.add(shard_id)
             if isinstance(error, CopyBehind):
                 self.behind.add((owner, shard_id))
             elif isinstance(error, NotOwner) and self.corrected[owner, shard_id] < _MOST_CORRECTIONS:
@@ -234,7 +238,8 @@ class ScatterGather:
             if cancelled is not None:
                 reason = cancelled.options.quorum_text(len(place.shard.owners)) + reason
             if cancelled is None or not cancelled.options.may_omit(place.shard.id):
-                raise ShardUnavailable(f"shard {place.shard.id} of {place.database.name} cannot be read: {reason}")
+                kind = Overloaded if place.shard.id in failures.overloaded else ShardUnavailable
+                raise kind(f"shard {place.shard.id} of {place.database.name} cannot be read: {reason}")
             cancelled.options.missing[place.shard.id] = reason
         return chosen
 

@@ -104,12 +104,16 @@ class AckCount(msgspec.Struct):
     def refuse(self, reason: DSDBError) -> None:
         """One owner certainly stored nothing."""
         self.refused += 1
-        self.reasons.append(reason)
+        self._add_reason(reason)
 
     def note_unknown(self, reason: DSDBError) -> None:
         """One owner's answer is missing; it may have stored the points."""
         self.unknown += 1
-        self.reasons.append(reason)
+        self._add_reason(reason)
+
+    def _add_reason(self, reason: DSDBError) -> None:
+        # The traceback refers to the batch, which refers to this count. That cycle would keep the batch in memory.
+        self.reasons.append(reason.with_traceback(None))
 
     def verdict(self) -> Verdict:
         """The outcome as far as it is certain now."""

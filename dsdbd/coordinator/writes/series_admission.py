@@ -49,11 +49,15 @@ _SCHEMA_FRACTION = 0.5
 
 
 class SeriesRequest(msgspec.Struct, frozen=True):
-    """The series keys of a write to one shard, by measurement. ``index``: of the coordinator's metadata."""
+    """The series keys of a write to one shard, by measurement. ``index``: of the coordinator's metadata.
+
+    ``rejected`` has one byte for each key, or is empty. Keys that another owner has rejected take up no room.
+    """
 
     shard_id: int
     index: int
     series: dict[str, list[bytes]]
+    rejected: bytes = b""
 
 
 class SeriesVerdict(msgspec.Struct, frozen=True):
@@ -166,7 +170,11 @@ class SeriesAdmission:
     ) -> tuple[list[bytes], SeriesVerdict | None]:
         """Return the series that an owner rejects and no owner has, and a verdict with the reason, if there is one."""
         request = SeriesRequest(shard.id, self._node.metadata.state.index, series)
-        verdicts = await asyncio.gather(*(self._ask(one, request) for one in shard.owners if one in restricting))
+        # One owner decides first. Otherwise, concurrent writes would fill each owner's room with different series.
+        first, *others = sorted(restricting & set(shard.owners))
+        verdicts = [await self._ask(first, request)]
+        request = msgspec.structs.replace(request, rejected=verdicts[0].rejected)
+        verdicts += await asyncio.gather(*(self._ask(one, request) for one in others))
         refusal = next((verdict for verdict in verdicts if verdict.cause), None)
         if refusal is None:
             return [], None
@@ -237,7 +245,9 @@ class SeriesAdmission:
         if not limit:
             return SeriesVerdict(known.tobytes())
         keys = [one for some in request.series.values() for one in some]
-        known, rejected = store.index.limit.admit(database, shard_ids, keys, limit)
+        known, rejected = store.index.limit.admit(
+            database, shard_ids, keys, limit, _union([request.rejected], len(keys))
+        )
         if not rejected.any():
             return SeriesVerdict(known.tobytes())
         reason = (

@@ -105,7 +105,7 @@ class Flusher:
     ) -> None:
         self.counts = {"flushes": 0}
         self.failures: dict[int, str] = {}
-        self.head_bytes = 0
+        self.head_bytes = self.largest_head_bytes = 0
         self._flushing_bytes: dict[int, int] = {}
         self._is_memory_short = False
         self._shards = shards
@@ -150,8 +150,9 @@ class Flusher:
         """Add up the memory of all heads, and begin a round when it is too much."""
         sizes = [shard.head_bytes for shard in self._shards()]
         self.head_bytes = total = sum(sizes)
+        self.largest_head_bytes = max(sizes, default=0)
         self._measured_s = time.monotonic()
-        if total > self._settings.head_total_bytes or max(sizes, default=0) > self._settings.head_max_bytes:
+        if total > self._settings.head_total_bytes or self.largest_head_bytes > self._settings.head_max_bytes:
             self._due.set()
 
     def measure_if_old(self) -> None:

@@ -136,3 +136,17 @@ def test_full_index_rejects_only_new_series_until_some_are_dropped(cluster: Clus
     node.rows("DROP SERIES WHERE batch != 'b0'", db="d")
     wait_until(lambda: not is_rejected(batch(accepted)), "the dropped series are released", 60)
     assert node.rows("SELECT count(value) FROM cpu", db="d")[0][1] == 600
+
+
+def test_concurrent_coordinators_fill_the_limit_exactly(cluster: Cluster) -> None:
+    nodes = cluster.grow(3, settings={"data": ["series-limit = 101"]})
+    nodes[0].rows("CREATE DATABASE d WITH REPLICATION 3")
+    for node in nodes:
+        write(node, lines(range(1)), consistency="all")
+
+    def write_new_series(number: int) -> int:
+        return write(nodes[number % 3], lines(range(1 + 20 * number, 21 + 20 * number)), consistency="all")
+
+    with ThreadPoolExecutor(12) as pool:
+        assert sum(pool.map(write_new_series, range(12))) == 140
+    assert series_count(nodes[0]) == 101
