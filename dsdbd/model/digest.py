@@ -18,7 +18,7 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from dsdbd.model.columns import Column, Int64s
-from dsdbd.model.field_type import FieldType
+from dsdbd.model.field_type import FieldType, digest_key
 
 UInt64s: TypeAlias = npt.NDArray[np.uint64]
 UInt8s: TypeAlias = npt.NDArray[np.uint8]
@@ -177,7 +177,7 @@ def _words(column: Column) -> UInt64s:
 @lru_cache(4_096)
 def field_seed(field: str, kind: FieldType) -> int:
     """A number that differs by field key and type, so that equal values of two fields have different hashes."""
-    return int((text_hashes(pa.array([field.encode()], pa.binary())) + _TYPES[kind])[0])
+    return int((text_hashes(pa.array([digest_key(field).encode()], pa.binary())) + _TYPES[kind])[0])
 
 
 def add_hashes(sums: UInt64s, keys: UInt64s, words: UInt64s, seed: int, valid: UInt8s | None) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 
 class FieldType(enum.Enum):
@@ -29,6 +29,7 @@ def wider_type(first: FieldType, second: FieldType) -> FieldType:
 
 _TYPE_MARK = "\r"
 """In no name of a field: neither line protocol nor a statement can have this character in one."""
+_SUBSTITUTE_MARK = _TYPE_MARK * 2
 
 
 def key_for(field: str, field_type: FieldType, first: FieldType) -> str:
@@ -38,6 +39,40 @@ def key_for(field: str, field_type: FieldType, first: FieldType) -> str:
     columns like any other: no order in which replicas receive them makes a difference.
     """
     return field if field_type is first else f"{field}{_TYPE_MARK}{field_type.value}"
+
+
+def possible_keys(field: str, field_type: FieldType) -> tuple[str, str, str]:
+    """Return the keys that values of a field and type can have: the name, the typed key and the substitute key."""
+    return field, f"{field}{_TYPE_MARK}{field_type.value}", f"{field}{_SUBSTITUTE_MARK}{field_type.value}"
+
+
+def key_in_shard(key: str, field_type: FieldType, held: Mapping[str, FieldType]) -> str:
+    """Return the key for a column in a shard whose measurement has the ``held`` keys.
+
+    After ``dsdbd recover``, replicas can disagree about the first type of a field, because the recovered metadata lost
+    it. A shard keeps one key per field and type. If another type already occupies the field's name, the values go under
+    a substitute key, which digests treat as the name (``digest_key``), so that the replicas still compare as equal.
+    """
+    field, typed, substitute = possible_keys(field_of(key), field_type)
+    for candidate in (key, field, typed, substitute):
+        if held.get(candidate) is field_type:
+            return candidate
+    if key == typed:
+        return typed
+    return substitute if field in held else field
+
+
+def add_type(types: dict[str, FieldType], key: str, field_type: FieldType) -> None:
+    """Add one shard's key to the types of several shards; a second type of a key is listed under a substitute key."""
+    known = types.setdefault(key, field_type)
+    if known is not field_type:
+        types[key], narrower = sorted((known, field_type), key=TYPES.index)
+        types[possible_keys(field_of(key), narrower)[2]] = narrower
+
+
+def digest_key(key: str) -> str:
+    """Return the key that digests hash: the field's name for a substitute key (``key_in_shard``)."""
+    return key.partition(_SUBSTITUTE_MARK)[0]
 
 
 def field_of(key: str) -> str:

@@ -86,6 +86,8 @@ async def open_store(services: Services) -> None:
         late_ns=services.grace.machine_grace_ns,
         file_format=file_format,
         settled=repair.settled_tombstone_version,
+        # A recovery can lose field types, so that replicas disagree about them. Release 0.1.0 reads only one type.
+        accepts_any_type=lambda: node.metadata.state.recovered_ns > 0 and node.metadata.state.feature_level >= 1,
     )
 
     node.memory.track(Share.SERIES, lambda: store.index.memory.used_bytes() + store.index.limit.size_bytes())

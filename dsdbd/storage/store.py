@@ -74,6 +74,7 @@ class Store:
         disks: Disks | None = None,
         file_format: Callable[[], int] = lambda: FORMAT,
         memory: MemoryBudget | None = None,
+        accepts_any_type: Callable[[], bool] = lambda: False,
     ) -> None:
         """No file is touched before ``open``.
 
@@ -83,12 +84,15 @@ class Store:
         to which all owners have the same writes; tombstones of greater versions are kept. None: there is no other
         owner. ``disks`` knows the free space of ``data`` and ``wal``; without it the store finds out itself.
         ``file_format`` gives that of new segments: an earlier one while nodes that read no other may get the files.
+        While ``accepts_any_type`` returns True, a column whose key has another type in its shard is stored under a
+        different key instead of being rejected.
         """
         self._data_dir = data_dir
         self._wal_dir = wal_dir
         self._settings = settings = settings or StoreSettings()
         self._memory = memory or MemoryBudget()
         self._on_problem = on_problem
+        self._accepts_any_type = accepts_any_type
         self._disks = disks or Disks({"data": data_dir, "wal": wal_dir}, settings.reserve_bytes)
         self._cache = ColumnCache(settings.read_cache_bytes, piece_bytes=settings.piece_bytes)
         self.shard_lookups: dict[Any, Any] = {}
@@ -340,6 +344,13 @@ class Store:
                         raise DiskFull(f"the points were not stored: {refusal}")
                     shard = self._shard_for(pending.record.key)
                     _load(shard)
+                    if (
+                        self._accepts_any_type()
+                        and (local := shard.with_local_keys(pending.batch)) is not pending.batch
+                    ):
+                        # The WAL gets the new keys, so that a replay does not depend on the metadata.
+                        pending.batch = local
+                        pending.record = Record(RecordKind.WRITE, pending.record.key, encode_batch(local))
                     pending.fields = shard.check_types(pending.batch)
                 accepted.append(pending)
             except DSDBError as error:

@@ -22,6 +22,7 @@ from dsdbd.coordinator.writes.shard_mapper import group_positions, have_first_ty
 from dsdbd.errors import NotFound, Unavailable
 from dsdbd.meta.commands import CreateFields
 from dsdbd.meta.state import lookups
+from dsdbd.model.field_keys import with_keys
 from dsdbd.model.field_type import FieldType, field_of, key_for, type_conflict
 from dsdbd.model.samples import SampledField, Samples, columns_of
 
@@ -71,9 +72,13 @@ class FieldTypes:
     ) -> tuple[Sequence[Points], list[DroppedPoints]]:
         """The points with each value under its key, registered in the metadata, and those that were dropped.
 
-        Every time must be covered by a shard group. ``is_copy``: rows of a backup, which have their keys already.
+        Every time must be covered by a shard group. ``is_copy``: the rows were stored before, in a backup or in a shard
+        that the metadata lost, so they are retained even if their shard group has another type.
         """
         if is_copy:
+            if self._node.metadata.state.feature_level >= 1:
+                policy = await self._register(database, policy, points, _first_types)
+                points = await run_or_offload(_column_count(points), _copies_with_keys, points, policy)
             await self._register(database, policy, points, _every_key)
             return points, []
         policy = await self._register(database, policy, points, _first_types)
@@ -278,6 +283,16 @@ def _with_keys(part: Points, known: Mapping[str, FieldType]) -> Points:
         field = field_of(key)
         fields[key_for(field, column.type, known.get(field, column.type))] = column
     return structs.replace(part, fields=fields)
+
+
+def _copies_with_keys(points: Sequence[Points], policy: RetentionPolicy) -> list[Points]:
+    """Return stored rows under the keys of this retention policy, whose first types can differ from their origin's."""
+    tables: list[Points] = []
+    for part in points:
+        known = policy.schema.get(part.measurement) or {}
+        fields = (SampledField(part.measurement, key, column.type) for key, column in part.fields.items())
+        tables += with_keys(part, [_with_key(field, known).key for field in fields])
+    return tables
 
 
 def split_fields(

@@ -148,7 +148,12 @@ class UnknownShards:
             reason, statement = "Their points are not served", _create_statement(state, shard.key, autogen=autocreate)
         elif rejection is None or not rejection.applies_to(target[1]):
             failure = self._failures.get(shard.shard_id)
-            return "Their points are being restored" + (f"; the last attempt failed: {failure}" if failure else "")
+            if failure is None:
+                return "Their points are being restored"
+            return (
+                f"Their points are being restored; the last attempt failed: {failure}. If it keeps failing, move them "
+                f"to a directory for dsdb import with: {set_aside}"
+            )
         elif rejection.expired:
             names = f"{quote_identifier(target[1].name)} ON {quote_identifier(target[0])}"
             reason = "Some of their points are older than the retention policy allows"

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from dsdbd.model.columns import Int64s
-from dsdbd.model.field_type import TYPES, FieldType
+from dsdbd.model.field_type import TYPES, FieldType, has_changed_types
 from dsdbd.storage.index.accounting import Meter
 
 _CODES = {kind: code for code, kind in enumerate(TYPES)}
@@ -31,11 +31,13 @@ class FieldNumbers:
 
     A key whose values have another type in another shard is another field there. A number modulo the count of ``TYPES``
     is the place of the type there. ``retyped``: numbers of the fields whose keys have several types.
+    ``has_typed_keys``: whether any key includes a type (``model.field_type``).
     """
 
     def __init__(self, meter: Meter | None = None) -> None:
         self._meter = meter or Meter()
         self.retyped: set[int] = set()
+        self.has_typed_keys = False
         self._numbers: dict[tuple[str, str, FieldType], int] = {}
         self._fields: list[NumberedField] = []
         self._of: dict[str, list[int]] = {}
@@ -72,6 +74,7 @@ class FieldNumbers:
                 self._fields.append(field)
                 self._meter.add(_FIELD_BYTES + len(field.measurement) + len(field.key))
                 self._of.setdefault(field.measurement, []).append(found)
+                self.has_typed_keys |= has_changed_types((field.key,))
                 numbers, (name, key, _) = self._numbers, field
                 others = [numbers[name, key, kind] for kind in TYPES if (name, key, kind) in numbers]
                 if others:

@@ -8,6 +8,7 @@ import numpy as np
 
 from dsdbd.model.columns import Bools, Column, Int64s, Points
 from dsdbd.model.digest import UInt64s, value_hashes
+from dsdbd.model.field_type import FieldType, field_of, possible_keys
 from dsdbd.model.predicate import matches
 from dsdbd.model.series import parse_key
 from dsdbd.storage.blocks.rows import Rows
@@ -40,8 +41,8 @@ class RowDiff:
             return
         versions, at = rows.version[common], at[common]
         for key, field in self._fields.items():
-            column = rows.fields.get(key)
-            if column is not None and column.type is field.column.type:
+            column = _local_column(rows, key, field.column.type)
+            if column is not None:
                 some = column.take(common)
                 field.add_local(some, value_hashes(key, some), versions, at)
 
@@ -51,6 +52,15 @@ class RowDiff:
         for field in self._fields.values():
             found |= field.missing(self._versions, self._place_of)
         return found
+
+
+def _local_column(rows: Rows, key: str, field_type: FieldType) -> Column | None:
+    """Return the shard's values of a field and type, which the other replica can store under a different key."""
+    column = rows.fields.get(key)
+    if column is not None and column.type is field_type:
+        return column
+    candidates = (rows.fields.get(one) for one in possible_keys(field_of(key), field_type))
+    return next((one for one in candidates if one is not None and one.type is field_type), None)
 
 
 class _Field:

@@ -8,7 +8,7 @@ from collections.abc import Container, Mapping, Sequence
 import numpy as np
 
 from dsdbd.model.columns import Int64s
-from dsdbd.model.field_type import FieldType, wider_type
+from dsdbd.model.field_type import FieldType, add_type
 from dsdbd.model.scan import Extent, MeasurementSummary
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.catalog.field_numbers import FieldNumbers
@@ -78,7 +78,7 @@ class SharedRows:
 def summary_of_shared(
     name: str, catalog: SeriesCatalog, shards: Sequence[Sequence[SharedSegment]]
 ) -> MeasurementSummary:
-    """What shards have of a measurement in their shared segments, without an object for each; the wider type counts."""
+    """What shards have of a measurement in their shared segments, without an object for each."""
     numbers = [(number, catalog.fields.field(number)) for number in reversed(catalog.fields.of(name))]
     entry = catalog.entry(name)
     types: dict[str, FieldType] = {}
@@ -97,7 +97,8 @@ def summary_of_shared(
                         series.append(file.series[places])
         if held:
             extents.append(Extent(rows, min(times), max(times)))
-            types |= {key: wider_type(types.get(key, kind), kind) for key, kind in held.items()}
+            for key, kind in held.items():
+                add_type(types, key, kind)
     if not types:
         return MeasurementSummary({}, frozenset(), ())
     known = np.unique(np.concatenate(series)) if series else _ONLY_SERIES

@@ -14,7 +14,7 @@ import numpy as np
 import pyarrow as pa
 
 from dsdbd.model.columns import Bools, Column, Int64s
-from dsdbd.model.field_type import TYPES, FieldType, has_changed_types, wider_type
+from dsdbd.model.field_type import TYPES, FieldType, add_type, has_changed_types
 from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.model.scan import Extent, ManyRequest, MeasurementSummary, Piece, SeriesSet
 from dsdbd.storage.blocks.row_ranges import gather
@@ -56,7 +56,12 @@ class JoinedValues:
         self._key_codes = {key: code for code, key in enumerate(dict.fromkeys(self._keys))}
         self._key_of: Int64s = np.array([self._key_codes[key] for key in self._keys], np.int64)
         self._types: Int64s = self._fields & (len(TYPES) - 1)
-        self.changed = frozenset(field.measurement for field in found if has_changed_types((field.key,)))
+        retyped = catalog.fields.retyped
+        self.changed = frozenset(
+            field.measurement
+            for number, field in zip(self._fields.tolist(), found, strict=True)
+            if number in retyped or has_changed_types((field.key,))
+        )
 
     def __len__(self) -> int:
         return len(self._time_ns)
@@ -107,7 +112,7 @@ class JoinedValues:
     def summary(self, measurement: str) -> MeasurementSummary:
         """Fields, tag keys and extent of a measurement that has values.
 
-        Of a field with values of several types it names the wider one.
+        Of a field with values of several types it lists each type under a separate key.
         """
         return self._summaries[self._codes[measurement]]
 
@@ -128,7 +133,7 @@ class JoinedValues:
         fields: list[dict[str, FieldType]] = [{} for _ in self.names]
         known: dict[tuple[tuple[str, FieldType], ...], dict[str, FieldType]] = {}
         for code, key, kind in zip(self._name_of.tolist(), self._keys, self._types.tolist(), strict=True):
-            fields[code][key] = wider_type(fields[code].get(key, TYPES[kind]), TYPES[kind])
+            add_type(fields[code], key, TYPES[kind])
         # Measurements with the same fields share a dictionary, which tells a planner that they are alike.
         fields = [known.setdefault(tuple(one.items()), one) for one in fields]
         extents = [(Extent(*one),) for one in zip(rows.tolist(), first.tolist(), last.tolist(), strict=True)]

@@ -8,7 +8,7 @@ import msgspec
 import numpy as np
 
 from dsdbd.model.columns import Bools
-from dsdbd.model.field_type import FieldType, has_changed_types, wider_type
+from dsdbd.model.field_type import FieldType, add_type, has_changed_types
 from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
 from dsdbd.model.scan import Extent, ManyRequest, MeasurementSummary, Piece, ScanRequest, SeriesSet
 from dsdbd.storage.blocks.rows import Rows, column_bytes, concat_rows
@@ -383,7 +383,7 @@ def _rows_of(piece: Piece) -> Rows:
 def _union(known: Mapping[str, FieldType], more: Mapping[str, FieldType]) -> Mapping[str, FieldType]:
     if not known or known == more:
         return more
-    united = {**known, **more}
-    for name in known.keys() & more.keys():
-        united[name] = wider_type(known[name], more[name])
+    united = dict(known)
+    for key, kind in more.items():
+        add_type(united, key, kind)
     return united

@@ -9,9 +9,13 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from dsdbd.errors import Overloaded
-from dsdbd.model.columns import Batch, Int64s
-from dsdbd.model.samples import Samples
+from msgspec import structs
+
+from dsdbd.errors import FieldTypeConflict, Overloaded
+from dsdbd.model.columns import Batch, Int64s, Points
+from dsdbd.model.field_keys import with_keys
+from dsdbd.model.field_type import FieldType, has_changed_types, key_in_shard
+from dsdbd.model.samples import Samples, columns_of
 from dsdbd.storage.blocks.tombstone import Tombstone
 from dsdbd.storage.catalog.sample_values import field_numbers, values_of
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
@@ -121,6 +125,35 @@ class Shard:
             merge_lock.release()
 
     # --- writes
+
+    def with_local_keys(self, batch: Batch) -> Batch:
+        """Return the batch with each column under the key that this shard uses for its field and type.
+
+        The result passes ``check_types``. It is ``batch`` itself if no key changes.
+        """
+        state = self.state
+        if not state.catalog.fields.has_typed_keys and not has_changed_types(
+            key for _, key, _ in columns_of(batch.points)
+        ):
+            with contextlib.suppress(FieldTypeConflict):
+                self.check_types(batch)
+                return batch
+        held: dict[str, dict[str, FieldType]] = {}
+        local: dict[tuple[str, str, FieldType], str] = {}
+        with state.lock:
+            for measurement, key, kind in columns_of(batch.points):
+                if measurement not in held:
+                    held[measurement] = dict(state.fields.of(measurement))
+                chosen = local[measurement, key, kind] = key_in_shard(key, kind, held[measurement])
+                held[measurement][chosen] = kind
+        if all(chosen == key for (_, key, _), chosen in local.items()):
+            return batch
+        tables: list[Points] = []
+        for points in batch.points:
+            tables += with_keys(
+                points, [local[points.measurement, key, one.type] for key, one in points.fields.items()]
+            )
+        return structs.replace(batch, points=tuple(tables))
 
     def check_types(self, batch: Batch) -> Int64s | None:
         """Raise FieldTypeConflict when a field has another type here; fields seen first get theirs fixed.

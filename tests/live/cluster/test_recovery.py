@@ -136,3 +136,49 @@ def delete_offline(daemon: Daemon, database: str, tombstone: Tombstone) -> None:
         store.delete_all([(shard.key, [tombstone]) for shard in store.shards() if shard.key.database == database])
     finally:
         store.close()
+
+
+def test_replicas_keep_both_types_of_a_field_whose_type_the_recovery_lost(cluster: Cluster) -> None:
+    week = 7 * 86_400 * 10**9
+    first, second, left = cluster.grow(3)
+
+    def write(daemon: Daemon, lines: str, consistency: str) -> None:
+        response = daemon.write(lines, db="d", consistency=consistency)
+        assert response.status == 204, response.body
+
+    first.rows("CREATE DATABASE d")
+    write(first, f"other v=1 1\nother v=1 {week}", "all")
+    assert left.stop() == 0
+    # The survivor knows the shards of the first two weeks, but not the shard of the third.
+    wait_until(lambda: "error" not in first.query("CREATE DATABASE probe").get("results", [["error"]])[0], "a leader")
+    write(first, f"same v=1i 1\nunknown v=1i {2 * week}\napart v=1i 1", "quorum")
+    first.kill()
+    second.kill()
+    assert recover(left, "-yes")[0] == 0
+    left.start()
+    write(left, f'same v="a" 2\nunknown v="a" {2 * week + 1}\napart v="a" {week}', "one")
+    first.start()
+    second.start()
+
+    def values(daemon: Daemon, name: str) -> list[object]:
+        answer = daemon.query(f"SELECT v::integer FROM {name}; SELECT v::string FROM {name}", db="d")
+        series = [one for result in answer.get("results", []) for one in result.get("series", [])]
+        return [row[1] for one in series for row in one["values"]]
+
+    names = ("same", "unknown", "apart")
+    wait_until(
+        lambda: all(values(daemon, name) == [1, "a"] for daemon in cluster.daemons for name in names),
+        "every node returns the values of both types",
+    )
+    wait_until(lambda: not left.status()["problems"], "the cluster is healthy")
+    for daemon in cluster.daemons:
+        for name in names:
+            assert daemon.rows(f"SHOW FIELD KEYS FROM {name}", db="d") == [["v", "integer"], ["v", "string"]], name
+            (result,) = daemon.query(f"SELECT * FROM {name}", db="d")["results"]
+            assert result["messages"][0]["text"].startswith("field has several types"), name
+
+    # Later writes replace the values of their type, whichever key a replica uses for it.
+    write(left, 'same v="b" 2', "all")
+    write(left, "same v=5i 1", "all")
+    assert [values(daemon, "same") for daemon in cluster.daemons] == [[5, "b"]] * 3
+    no_traceback(cluster.daemons)
