@@ -21,6 +21,8 @@ from dsdbd.system.memory_budget import Share
 
 if TYPE_CHECKING:
     from dsdbd.coordinator.services import Services
+    from dsdbd.meta.state import MetaState
+    from dsdbd.system.memory_budget import MemoryBudget
 
 log = structlog.get_logger("daemon")
 _KEY_CACHE_FRACTION = 0.07
@@ -86,13 +88,9 @@ async def open_store(services: Services) -> None:
         late_ns=services.grace.machine_grace_ns,
         file_format=file_format,
         settled=repair.settled_tombstone_version,
-        # A recovery can lose field types, so that replicas disagree about them. Release 0.1.0 reads only one type.
-        accepts_any_type=lambda: node.metadata.state.recovered_ns > 0 and node.metadata.state.feature_level >= 1,
+        accepts_any_type=lambda: _may_have_lost_types(node.metadata.state),
     )
-
-    node.memory.track(Share.SERIES, lambda: store.index.memory.used_bytes() + store.index.limit.size_bytes())
-    node.memory.track(Share.CACHES, lambda: store.index.memory.key_caches.size_bytes)
-    node.memory.on_pressure(store.index.memory.key_caches.clear)
+    _track_memory(node.memory, store)
 
     def tell(sentence: str) -> None:
         log.info("opening the storage", progress=sentence)
@@ -102,6 +100,17 @@ async def open_store(services: Services) -> None:
     if services.marks.refill:
         await _finish_accepting_loss(services, store)
     storage.opened = store
+
+
+def _track_memory(memory: MemoryBudget, store: Store) -> None:
+    memory.track(Share.SERIES, lambda: store.index.memory.used_bytes() + store.index.limit.size_bytes())
+    memory.track(Share.CACHES, lambda: store.index.memory.key_caches.size_bytes)
+    memory.on_pressure(store.index.memory.key_caches.clear)
+
+
+def _may_have_lost_types(state: MetaState) -> bool:
+    """Return True if a recovery may have lost field types, and every node can read a field with several types."""
+    return state.recovered_ns > 0 and state.feature_level >= 1
 
 
 async def use_disks(services: Services) -> None:
@@ -131,6 +140,8 @@ async def use_disks(services: Services) -> None:
             if stored != counted and time.monotonic() > counted_s + _COUNT_EVERY_S:
                 counted, counted_s = stored, time.monotonic()
                 await asyncio.to_thread(marks.renew)
+            if marks.has_news:
+                await asyncio.to_thread(marks.save_news)
 
 
 async def _accept_loss(services: Services) -> None:

@@ -59,7 +59,7 @@ class Record(msgspec.Struct, frozen=True):
     ``numbers``: by directory. ``refill``: the loss of points was accepted, and this node has not yet dropped the
     replicas that others hold; ``older``: the directories are an older copy, of which only shards without other replicas
     count. ``others``: remembered peers by uuid. ``old_metadata``: the metadata directory was found to be an older copy,
-    and has not caught up with the other nodes yet.
+    and has not caught up with the other nodes yet. ``published``: see ``public_number``.
     """
 
     cluster_id: str
@@ -70,11 +70,21 @@ class Record(msgspec.Struct, frozen=True):
     format: int = 1
     others: dict[str, RememberedPeer] = {}
     old_metadata: bool = False
+    published: int = 0
 
     @property
     def number(self) -> int:
-        """The number of this node's directories, for peers to remember."""
+        """The number of this node's directories."""
         return max(self.numbers.values(), default=0)
+
+    @property
+    def public_number(self) -> int:
+        """The number that peers are told; a peer that remembers a higher one proves that this is an older copy.
+
+        It follows ``number`` only after a peer has answered. Otherwise an older copy that starts a few times without
+        its peers would reach the number that they remember.
+        """
+        return self.published or self.number
 
 
 class DirectoryContent(NamedTuple):

@@ -58,6 +58,8 @@ class DiskMarks:
 
     ``problems``: why a directory is not used, by kind. ``refill``, ``older``: as in the record. ``others``: remembered
     peers by uuid; the event loop adds to it. ``unwritable``: why marks cannot be written, a full disk aside.
+    ``is_confirmed``: since the start, a peer has answered that remembers this node and no higher number.
+    ``is_refuted``: a peer remembers a higher number, so the node is stopping.
     """
 
     def __init__(self, config: Config, accepted: frozenset[int]) -> None:
@@ -74,6 +76,8 @@ class DiskMarks:
         self.problems: dict[str, str] = {}
         self.unwritable: dict[str, str] = {}
         self.others: dict[str, RememberedPeer] = {}
+        self.is_confirmed = False
+        self.is_refuted = False
         self._seen_marks: set[Kind] = set()
 
     @property
@@ -142,8 +146,8 @@ class DiskMarks:
 
     @property
     def number(self) -> int:
-        """The number of these directories; 0 before they were checked. Any thread may call it."""
-        return 0 if self._record is None else self._record.number
+        """The number that peers are told; 0 before the directories were checked. Any thread may call it."""
+        return 0 if self._record is None else self._record.public_number
 
     @property
     def addresses(self) -> tuple[str, ...]:
@@ -169,10 +173,12 @@ class DiskMarks:
         record = self._record
         had_points = record is None and self._owns_shards(identity)
         record = record or Record(identity.cluster_id, identity.uuid)
-        if remembered > record.number:
+        record = msgspec.structs.replace(record, published=record.public_number)
+        self.is_confirmed |= remembered > 0
+        if remembered > record.published:
             # The record is an older copy itself: by the right one, every directory would be.
-            numbers = dict.fromkeys(record.numbers, remembered)
-            record = msgspec.structs.replace(record, numbers=numbers, old_metadata=True)
+            numbers = dict.fromkeys(record.numbers, max(remembered, record.number + 1))
+            record = msgspec.structs.replace(record, numbers=numbers, old_metadata=True, published=remembered)
             log.warning("metadata directory is an older copy", directory=str(self._meta_dir), number=remembered)
         seen = {kind: _look(kind, path) for kind, path in self._paths.items() if kind not in self._taken}
         situations = self._judge(seen, record, identity, had_points=had_points)
@@ -254,6 +260,26 @@ class DiskMarks:
             if self._record is not None and self._taken and not self._gone():
                 self._mark(sorted(self._taken))
 
+    @property
+    def has_news(self) -> bool:
+        """Whether ``save_news`` has anything to save. Does not block."""
+        return self._record is not None and self._with_news(self._record) != self._record
+
+    def save_news(self) -> None:
+        """Save the numbers that peers have reported, and publish this node's number if a peer has confirmed it."""
+        with self._lock:
+            if self._record is not None and self._taken and not self._gone():
+                record = self._with_news(self._record)
+                # A failure is retried, and the next renewal of the marks reports it.
+                with contextlib.suppress(OSError):
+                    self._save(record)
+                    self._record = record
+
+    def _with_news(self, record: Record) -> Record:
+        is_current = self.is_confirmed and not self.is_refuted
+        published = max(record.number, record.published) if is_current else record.public_number
+        return msgspec.structs.replace(record, others=dict(self.others), published=published)
+
     def gone(self) -> str:
         """The sentence about a directory that has disappeared while the node runs; empty where all are there."""
         with self._lock:
@@ -308,7 +334,7 @@ class DiskMarks:
                 self.unwritable.pop(kind, None)
                 self._seen_marks.add(kind)
                 numbers[kind] = own
-        record = msgspec.structs.replace(self._record, numbers=numbers, others=dict(self.others))
+        record = self._with_news(msgspec.structs.replace(self._record, numbers=numbers))
         try:
             self._save(record)
         except OSError as error:

@@ -531,6 +531,9 @@ class FailureDetector:
                     "nothing may be stored or read here. The next start says what to do"
                 )
             )
+            marks.is_refuted = True
+        elif answer.remembered:
+            marks.is_confirmed = True
 
     @staticmethod
     def _age_s(watched: WatchedPeer) -> float:

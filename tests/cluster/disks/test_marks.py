@@ -57,6 +57,7 @@ def test_a_copy_made_while_the_node_ran_is_older_than_what_was_stored_since(
 
 def test_a_node_that_went_back_as_a_whole_hears_it_from_others(config: Config, tmp_path: Path) -> None:
     running = started(config)
+    running.is_confirmed = True
     running.others["o"] = RememberedPeer("b:8088", 3)
     running.renew()
     for name in POINTS | {"meta"}:
@@ -72,8 +73,27 @@ def test_a_node_that_went_back_as_a_whole_hears_it_from_others(config: Config, t
     assert not started(config, marks.number).problems
 
 
+def test_an_older_copy_does_not_catch_up_by_starting_without_its_peers(config: Config, tmp_path: Path) -> None:
+    before = started(config).number
+    for name in POINTS | {"meta"}:
+        shutil.copytree(tmp_path / name, tmp_path / "copy" / name)
+    remembered = started(config, before).number
+    put_back(tmp_path, POINTS | {"meta"})
+    for _ in range(3):
+        alone = started(config)
+        alone.renew()
+        assert alone.number < remembered
+    message = started(config, remembered).problems["data"]
+    assert "older copies" in message
+    accepted = int(message.partition("-accept-lost-data=")[2].split()[0])
+    marks = started(config, remembered, accepted)
+    assert not marks.problems and marks.older
+    assert not started(config, marks.number).problems
+
+
 def test_only_the_metadata_went_back(config: Config, tmp_path: Path) -> None:
     running = started(config)
+    running.is_confirmed = True
     shutil.copytree(tmp_path / "meta", tmp_path / "copy" / "meta")
     for _ in range(3):
         running.renew()

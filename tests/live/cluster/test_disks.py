@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shutil
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from dsdbd.cluster.disks.identity import RECORD_FILE
 from tests.live.coordinator.test_writes_during_failures import data_id
 from tests.live.daemons import wait_until
 from tests.live.released import released_environ
@@ -209,6 +211,37 @@ def test_a_member_that_went_back_in_time_as_a_whole_hides_nothing(cluster: Clust
     assert "lost" in checks(victim) or kept == [20] * len(alone)
     wait_until(lambda: not other.status()["moves"]["copies"] and not _short(other), "every copy is whole", 60)
     assert count(victim) == 20
+
+
+def test_a_snapshot_is_recognized_after_all_nodes_crashed(cluster: Cluster) -> None:
+    victim, *others = cluster.grow(3)
+
+    def record(node: Daemon) -> Any:
+        return json.loads((node.root / "meta" / RECORD_FILE).read_bytes())
+
+    def are_told() -> bool:
+        own = record(victim)
+        known = (record(node)["others"].get(own["uuid"], {}).get("number") for node in others)
+        return all(number == own["numbers"]["data"] for number in known)
+
+    assert victim.stop() == 0
+    shutil.copytree(victim.root, victim.root / "older", ignore=shutil.ignore_patterns("older", "log"))
+    victim.start()
+    wait_until(are_told, "the peers have saved the number of this start")
+    for node in cluster.daemons:
+        node.kill()
+    for name in ("meta", "data", "wal", "hh"):
+        shutil.rmtree(victim.root / name)
+        (victim.root / "older" / name).rename(victim.root / name)
+    restored = record(victim)["numbers"]
+    victim.start(wait=False)
+    wait_until(lambda: record(victim)["numbers"] != restored, "it starts without its peers")
+    for node in others:
+        node.start(wait=False)
+    wait_until(lambda: "has seen newer directories" in victim.log, "it stops")
+    victim.kill()
+    others[0].wait_ready()
+    assert "older copies" in started_without_disk(victim)
 
 
 @pytest.mark.parametrize("name", ["data", "wal", "hh"])
