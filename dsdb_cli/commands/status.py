@@ -188,7 +188,8 @@ def _leader(document: Mapping[str, Any]) -> str:
 
 def _state(node: Mapping[str, Any]) -> str:
     """Return the state to display; a paused node is expected to be down."""
-    return "paused" if node.get("state") == "down" and node.get("paused_s") else value_text(node.get("state"))
+    is_paused = int(node.get("paused_s") or 0) > 0  # a JSON number is a string here, and "0" is true
+    return "paused" if node.get("state") == "down" and is_paused else value_text(node.get("state"))
 
 
 def _node_row(node: Mapping[str, Any]) -> tuple[str, ...]:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 from dsdb_cli.commands.status import status_lines
+from dsdb_cli.output.exact_json import decode_documents
 
 
 def node(host: str, number: int, **changes: Any) -> dict[str, Any]:
@@ -74,6 +76,14 @@ def test_a_paused_node_is_not_a_problem() -> None:
     lines = status_lines({**DOCUMENT, "status": "pass", "problems": [], "nodes": [paused]}, colours=False)
     assert "problems" not in lines
     assert "paused" in lines[-1].split()
+
+
+def test_a_dead_node_is_not_shown_as_paused() -> None:
+    dead = node("influx2", 3, state="down", paused_s=0, message="refused")
+    (received,) = decode_documents(json.dumps({**DOCUMENT, "problems": [], "nodes": [dead]}))
+    lines = status_lines(received, colours=False)
+    assert "down" in lines[-4].split()
+    assert lines[-2:] == ["problems", "  influx2:8088: refused"]
 
 
 def test_it_says_how_many_losses_the_cluster_bears() -> None:
