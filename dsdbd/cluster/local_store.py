@@ -76,6 +76,8 @@ class LocalStore:
 
     def _loss_warnings(self) -> Iterator[str]:
         """Yield a message for each unacknowledged loss; a shard that was dropped or has expired no longer counts."""
+        if self._node.data_id is None:
+            return  # the administrator has removed the data role, and with it every replica of this node
         losses = self.losses
         clear = f"clear this warning with: dsdb node acknowledge-loss {self._node.data_id}"
         live = lookups.all_shards(self._node.metadata.state) if losses.incomplete else ()

@@ -187,6 +187,22 @@ def test_lost_warning_lasts_until_it_is_acknowledged_or_the_shard_is_gone(cluste
     assert "lost" not in checks(node.start())
 
 
+def test_lost_warning_ends_with_the_data_role(cluster: Cluster) -> None:
+    node = cluster.add().start()
+    node.rows("CREATE DATABASE d")
+    fill(node, 1)
+    other = cluster.add(join=[node.meta_address], settings=DATA_ONLY).start()
+    own = data_id(node)
+    assert node.stop() == 0
+    shutil.rmtree(node.root / "data")
+    accept_loss(node)
+    node.start()
+    wait_until(lambda: "points are lost" in warning(node, "lost"), "the loss is reported")
+    node.rows(f"DROP DATA SERVER {own} FORCE")
+    wait_until(lambda: "data role removed" in node.log, "it continues as a meta node")
+    wait_until(lambda: not any("points are lost" in one for one in other.status()["problems"]), "the warning ends")
+
+
 def test_shards_whose_ids_older_metadata_has_reused_are_set_aside(cluster: Cluster) -> None:
     node = cluster.add().start()
     node.rows("CREATE DATABASE d; CREATE DATABASE other")
