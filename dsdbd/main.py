@@ -16,6 +16,7 @@ from dsdbd.startup import allocators, command_line
 from dsdbd.startup.imports import quick_imports
 from dsdbd.system import service_manager
 from dsdbd.system.config_discovery import bucket_variables
+from dsdbd.system.output import write_output
 from dsdbd.system.service_settings import lost_settings
 from dsdbd.system.signals import ignore_meaningless_signals
 from dsdbd.text.typed_text import typed_words
@@ -52,14 +53,14 @@ def _obey(words: Sequence[str]) -> int:
         invocation = command_line.with_discovered_config(command_line.parse(words), os.environ)
         match invocation.command:
             case command_line.Command.HELP:
-                sys.stdout.write(command_line.HELP)
+                write_output(command_line.HELP)
             case command_line.Command.VERSION:
                 branch, commit = command_line.source_state(Path(__file__).parents[1])
-                sys.stdout.write(command_line.version_text(branch, commit) + "\n")
+                write_output(command_line.version_text(branch, commit) + "\n")
             case command_line.Command.CONFIG:
                 text, warnings = command_line.run_config(invocation, os.environ)
                 sys.stderr.write(warnings)
-                sys.stdout.write(text)
+                write_output(text)
             case command_line.Command.RECOVER:
                 with quick_imports():
                     from dsdbd.startup import recover

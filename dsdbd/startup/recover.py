@@ -25,6 +25,7 @@ from dsdbd.meta.recovery import Survey, Witness, consequences, recovered, refusa
 from dsdbd.meta.state import encode_state
 from dsdbd.meta.stored_metadata import CACHE_NAME, read_metadata
 from dsdbd.system.accounts import become_owner
+from dsdbd.system.output import write_output
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -57,12 +58,12 @@ def run(invocation: Invocation, environ: Mapping[str, str]) -> int:
         reason = refusal(survey)
         if reason:
             raise IdentityError(reason)
-        _tell(consequences(survey, _written_ns(meta_dir)))
+        write_output(consequences(survey, _written_ns(meta_dir)))
         if not invocation.yes and not _is_confirmed():
-            _tell("Nothing was changed. With -yes it is done.\n")
+            write_output("Nothing was changed. With -yes it is done.\n")
             return 1
         _recover(meta_dir, identity, survey)
-    _tell(_DONE)
+    write_output(_DONE)
     return 0
 
 
@@ -144,8 +145,3 @@ def _is_confirmed() -> bool:
     sys.stdout.write("Let this node go on alone? Type yes: ")
     sys.stdout.flush()
     return sys.stdin.readline().strip().lower() in ("y", "yes")
-
-
-def _tell(text: str) -> None:
-    sys.stdout.write(text)
-    sys.stdout.flush()

@@ -1,0 +1,17 @@
+"""Standard output of the commands of ``dsdbd``."""
+
+from __future__ import annotations
+
+import os
+import sys
+
+
+def write_output(text: str) -> None:
+    """Write and flush text; if the reader has closed the pipe, as ``head`` does, discard this and all later output."""
+    try:
+        sys.stdout.write(text)
+        sys.stdout.flush()
+    except BrokenPipeError:
+        null = os.open(os.devnull, os.O_WRONLY)
+        os.dup2(null, sys.stdout.fileno())
+        os.close(null)
