@@ -30,6 +30,7 @@ from dsdbd.cluster.membership.renaming.member import Renaming
 from dsdbd.cluster.membership.voters import Voters
 from dsdbd.cluster.own_vote import OwnVote
 from dsdbd.cluster.rpc.secret import odd_secret
+from dsdbd.cluster.secrets.cluster_file import stale_file_advice
 from dsdbd.cluster.secrets.invitations import Invitations
 from dsdbd.cluster.secrets.keyring import Keyring
 from dsdbd.coordinator.cluster_status import ClusterStatus
@@ -239,7 +240,7 @@ async def _live(services: Services, network: Network, applications: Applications
         progress=node.progress,
         may_found=node.may_found,
         is_patient=node.config.cluster_file is not None,
-        secret_note=odd_secret(node.config.meta.cluster_secret_file, meta_dir),
+        secret_note=odd_secret(node.config.meta.cluster_secret_file, meta_dir) or stale_file_advice(node),
     )
     if node.identity is None:
         # Nothing is stored before: a directory with points belongs to a node that is known.

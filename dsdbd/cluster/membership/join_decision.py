@@ -19,6 +19,8 @@ from typing import TypeAlias
 
 import msgspec
 
+_MAX_REPEATED_REASON_CHARS = 120
+
 
 class Hello(msgspec.Struct, frozen=True):
     """A node's answer to "who are you".
@@ -93,7 +95,7 @@ def decide(me: Myself, answers: Mapping[str, Answer]) -> Decision:
     if members:
         return Join(tuple(members), next(iter(members.values())))
     unasked = _unasked(me, answers)
-    silent = [f"{address} ({answer.reason})" for address, answer in answers.items() if isinstance(answer, Silence)]
+    silent = _describe_silent(answers)
     if silent or unasked:
         waiting = silent + [f"{address} (not asked yet)" for address in unasked]
         return Wait("waiting for " + ", ".join(waiting))
@@ -112,6 +114,18 @@ def decide(me: Myself, answers: Mapping[str, Answer]) -> Decision:
     if first == (me.address, me.uuid):
         return Found()
     return Wait(f"waiting for {first[0]} to found the cluster")
+
+
+def _describe_silent(answers: Mapping[str, Answer]) -> list[str]:
+    """Return each address that did not answer, with the reason; a long reason is spelled out only once."""
+    first_with: dict[str, str] = {}
+    described = []
+    for address, answer in answers.items():
+        if isinstance(answer, Silence):
+            first = first_with.setdefault(answer.reason.replace(address, ""), address)
+            is_repeated = first != address and len(answer.reason) > _MAX_REPEATED_REASON_CHARS
+            described.append(f"{address} ({f'same reason as {first}' if is_repeated else answer.reason})")
+    return described
 
 
 def heard_by(me: Myself, answers: Mapping[str, Answer]) -> frozenset[str]:

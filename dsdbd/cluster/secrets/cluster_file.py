@@ -64,6 +64,17 @@ def current_file_secret(file: ClusterFile) -> str:
         return file.secret
 
 
+def stale_file_advice(node: LocalNode) -> str:
+    """Return advice for a joining node whose secret is rejected; empty if the secret is not from a cluster file."""
+    file = node.config.cluster_file
+    if file is None or not file.secret or node.config.meta.cluster_secret_file is not None:
+        return ""
+    return (
+        f"if the cluster has renewed its secret, {file.path} is stale: set secret in it to the content of a member's "
+        f"{FILE_NAME}, and restart this node"
+    )
+
+
 def stale_file_warnings(node: LocalNode) -> list[str]:
     """Return a warning if the cluster file contains a secret that this node does not accept."""
     config, file = node.config, node.config.cluster_file

@@ -202,3 +202,11 @@ def test_a_list_that_leads_to_two_clusters_is_refused_with_both_named() -> None:
     assert isinstance(found, Conflict)
     for word in ("c1", "c2", "a:1", "b:1", "join"):
         assert word in found.reason
+
+
+def test_a_long_reason_is_reported_once() -> None:
+    advice = "has another secret. " + "Do this and that. " * 10
+    addresses = ("b:1", "c:1")
+    answers = {address: Silence(f"{address} {advice}") for address in addresses}
+    decision = decide(Myself("a", "a:1", addresses, True), answers)
+    assert decision == Wait(f"waiting for b:1 (b:1 {advice}), c:1 (same reason as b:1)")
