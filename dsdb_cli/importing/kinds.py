@@ -7,9 +7,11 @@ from dataclasses import dataclass
 from importlib import import_module
 from pathlib import Path
 
+from dsdb_cli.importing.node_directories import data_directory_next_to
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import Source, SourceError
 from dsdb_cli.importing.text_input import open_text
+from dsdbd.text.import_command import import_command
 from dsdbd.text.typed_text import TextError
 
 HEAD_BYTES = 64 << 10
@@ -51,6 +53,10 @@ def open_source(location: str, options: SourceOptions) -> Source:
         if recognise(found):
             opener: Open = module.open_source
             return opener(found, options)
+    if found.path is not None and (data := data_directory_next_to(found.path)) is not None:
+        raise SourceError(
+            f"{location} has no points to import. For the points of this node, run: {import_command(data)}"
+        )
     raise SourceError(f"{location} is nothing that can be imported: dsdb import -help lists what is read.")
 
 

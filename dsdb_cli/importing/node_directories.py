@@ -58,6 +58,13 @@ def data_directories_below(path: Path) -> list[Path]:
     return [child / "data" for child in children if _is_data_directory(child / "data")]
 
 
+def data_directory_next_to(path: Path) -> Path | None:
+    """Return the data directory of a node if ``path`` is its ``meta`` or ``hh`` directory, otherwise None."""
+    path = path.absolute()
+    data = path.parent / "data"
+    return data if path.name in ("meta", "hh") and _is_data_directory(data) else None
+
+
 def _is_data_directory(path: Path) -> bool:
     return shard_depth(path) == SHARD_DEPTH
 

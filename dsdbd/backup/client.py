@@ -107,5 +107,5 @@ def _refusal(answer: HTTPResponse, raw: bytes) -> RequestRefused:
     if answer.status == 404 and not code:
         message = "the server has no backups: is it a DSDB node of this version?"
     if answer.status in (401, 403):
-        message += "; backup and restore need an administrator: give -username and -password"
+        message += "; this command requires an administrator: give -username and -password"
     return RequestRefused(answer.status, message, error_code=code)

@@ -114,6 +114,7 @@ def replace_member(meta_id: int | None = None, data_id: int | None = None) -> st
     meta = "DROP META SERVER" + (f" {meta_id}" if meta_id is not None else "")
     data = "DROP DATA SERVER" + (f" {data_id}" if data_id is not None else "")
     return (
-        f"and if this node is one of several: run {data} and {meta} on another one (without FORCE, which gives up only "
-        f"copies), {MOVE_ASIDE}, and start it with -join"
+        f"and if this node is one of several: run {data} and {meta} on another one, {MOVE_ASIDE}, and start it with "
+        "-join. If it has the only replica of a shard, the first statement needs FORCE: afterwards, load the moved "
+        "directories with dsdb import"
     )

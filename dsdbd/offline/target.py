@@ -34,7 +34,10 @@ def find_policy(contents: Contents, database: str, name: str) -> Policy | None:
 def plan_database(name: str, shards: Sequence[SourceShard], contents: Contents, data_nodes: int) -> DatabaseEntry:
     """Return the retention policies and field types that the shards need in the database ``name``.
 
-    Existing retention policies keep their settings. Raises ShellError if field types conflict.
+    Existing retention policies keep their settings. If the shards return to their own database, a retention policy
+    without any of them is not created, because it may have been dropped or renamed since.
+
+    Raises ShellError if field types conflict.
     """
     wanted: dict[str, Policy] = {}
     for shard in shards:
@@ -50,9 +53,14 @@ def plan_database(name: str, shards: Sequence[SourceShard], contents: Contents, 
     default = "" if wanted else AUTOGEN if AUTOGEN in by_policy else shards[-1].policy
     for policy, own in by_policy.items():
         wanted.setdefault(policy, _policy_without_metadata(policy, own, data_nodes, is_default=policy == default))
+    is_own_database = any(one.name == name for one in contents.databases) and any(
+        shard.node.cluster_id == contents.cluster_id and shard.database == name for shard in shards
+    )
     policies = []
     for policy, settings in wanted.items():
         existing = find_policy(contents, name, policy)
+        if existing is None and is_own_database and policy not in by_policy:
+            continue
         schemas = [shard.fields for shard in by_policy.get(policy, ())]
         fields = merge_schemas(f"{name}.{policy}", {} if existing is None else existing.fields, schemas)
         policies.append(replace(existing or settings, name=policy, fields=fields, subscriptions=[]))
@@ -90,7 +98,10 @@ def merge_schemas(policy: str, existing: Schema, schemas: Iterable[Schema]) -> S
     for (measurement, field), kinds in types.items():
         there = held.get((measurement, field), set())
         if not there <= set(kinds) and not there >= set(kinds):
-            conflicts.append(f'field "{field}" of "{measurement}" is {_names(there)} there and {_names(kinds)} here')
+            conflicts.append(
+                f'field "{field}" of "{measurement}" is {_names(there)} in the cluster '
+                f"and {_names(kinds)} in the directory"
+            )
         first = existing.get(measurement, {}).get(field, kinds[0])
         merged.setdefault(measurement, {}).update({key_for(field, kind, first): kind for kind in (first, *kinds)})
     if conflicts:

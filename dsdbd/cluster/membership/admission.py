@@ -105,8 +105,9 @@ def refusal(state: MetaState, request: JoinRequest) -> DSDBError | None:
     return MembershipRefused(
         f"node already exists: {names} {'is' if len(taken) == 1 else 'are'} registered at this node's address with "
         "another identity. If this is that machine, mount the disk with its metadata directory; if that is lost, run "
-        f"{drops} on a member (without FORCE, which gives up only copies) and start this node again. If two machines "
-        "share the address, change one."
+        f"{drops} on a member and start this node again. If the statement is rejected because this node had the only "
+        "replica of a shard, keep its old directories, add FORCE, and afterwards load them with dsdb import. If two "
+        "machines share the address, change one."
     )
 
 
@@ -404,7 +405,9 @@ class Admission:
             )
             raise MetaRefused(
                 f'{error.message}: data node {data.id} has their only copy. "dsdb node remove {data.id}" moves it to '
-                f"another node first, while this one is there; FORCE gives their points up.{kept}"
+                "another node first, if this node is running. If it cannot start, keep its data directory, use FORCE, "
+                'and load the points with "sudo dsdb import DIRECTORY". Without that directory or a backup, FORCE '
+                f"loses them, unless the handover check of /health lists an older copy on another node.{kept}"
             ) from error
         log.info("data node dropped", id=data.id, address=data.tcp_addr, force=force, value=str(result.value))
 

@@ -234,7 +234,8 @@ def _move_all_copies(cluster: ClusterLoad, node_id: int, preferred: Collection[i
     refusals = []
     if lost:
         given_up = (
-            f"; if none of them comes back, DROP DATA SERVER {node_id} FORCE gives the points of its only copies up"
+            f"; if none of them comes back, DROP DATA SERVER {node_id} FORCE removes the shards that have no other "
+            "replica, and only dsdb import of its data directory or a backup restores their points"
         )
         refusals.append(_all_owners_down(lost) + given_up)
     refusals += [_no_receiver(cluster, policy, ids, receivers, node_id) for policy, ids in unplaced.items()]

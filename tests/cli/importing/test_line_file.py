@@ -122,6 +122,14 @@ def test_other_files_are_refused(tmp_path: Path, text: str) -> None:
         read(tmp_path / "export", text)
 
 
+def test_the_meta_directory_of_a_node_leads_to_its_data_directory(tmp_path: Path) -> None:
+    (tmp_path / "meta").mkdir()
+    (tmp_path / "data/d/autogen/1").mkdir(parents=True)
+    (tmp_path / "data/d/autogen/1/shard.json").touch()
+    with pytest.raises(SourceError, match=f"run: sudo dsdb import {tmp_path}/data"):
+        open_source(str(tmp_path / "meta"), SourceOptions())
+
+
 def test_a_broken_first_point_is_one_of_the_points(tmp_path: Path) -> None:
     items = read(tmp_path / "export", "m v=1 1\nm v=broken 2\n", database="d")
     assert points(items) == [("d", "", 2, 1)]

@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from dsdbd import limits
-from tests.live.daemons import Cluster, wait_until
+from tests.live.coordinator.test_writes_during_failures import data_id
+from tests.live.daemons import META_ONLY, Cluster, wait_until
 from tests.live.offline.imports import file_contents, points, run_import, wait_for_newest_format, write
 from tests.live.released import RELEASES, released_environ
 
@@ -147,7 +148,8 @@ def test_field_types_expiry_and_selection(cluster: Cluster, target: Daemon) -> N
 
     target.rows("CREATE DATABASE strings; CREATE DATABASE brief WITH DURATION 1d NAME autogen")
     write(target, 'm v="text" 1', "strings")
-    assert "Nothing was imported" in run_import(target, node.root, "-database", "d", "-newdb", "strings", code=1)
+    output = run_import(target, node.root, "-database", "d", "-newdb", "strings", code=1)
+    assert "is string in the cluster and" in output and "Nothing was imported" in output
     assert points(target, "strings") == {("m", 1, "v"): "text"}
     output = run_import(target, node.root, "-database", "d", "-newdb", "brief", code=1)
     assert "were not stored: points beyond retention policy" in output
@@ -186,6 +188,36 @@ def test_older_copy_does_not_undo_later_changes(cluster: Cluster, monkeypatch: p
     assert "2 rows added, 1 already in the cluster with the same or newer values, 1 not added" in output
     assert points(node) == {("m", 1, "v"): 10, ("m", 3, "v"): 3}
     assert points(node, "e") == {("m", 1, "v"): 1}
+
+
+def test_dropped_retention_policy_is_not_created_again(cluster: Cluster) -> None:
+    node = cluster.add().start()
+    node.rows("CREATE DATABASE d; CREATE RETENTION POLICY dropped ON d DURATION INF REPLICATION 1")
+    write(node, "m v=1 1")
+    assert node.write("m v=2 2", db="d", rp="dropped").status == 204
+    node.stop()
+    copy = node.root / "copy"
+    for name in ("meta", "data", "wal"):
+        shutil.copytree(node.root / name, copy / name)
+    node.start()
+    node.rows("DROP RETENTION POLICY dropped ON d")
+    assert "this cluster has dropped it" in run_import(node, copy, code=1)
+    assert [row[0] for row in node.rows("SHOW RETENTION POLICIES ON d")] == ["autogen"]
+
+
+def test_only_replica_is_imported_after_its_node_was_dropped_by_force(cluster: Cluster) -> None:
+    meta = cluster.add(settings=META_ONLY).start()
+    lost = cluster.add(join=[meta.meta_address], settings={"meta": ["enabled = false"]}).start()
+    lost.rows("CREATE DATABASE d")
+    write(lost, "m v=1 1")
+    lost_id = data_id(lost)
+    other = cluster.add(join=[meta.meta_address], settings={"meta": ["enabled = false"]}).start()
+    lost.kill()
+    shutil.rmtree(lost.root / "meta")
+    assert "sudo dsdb import DIRECTORY" in other.query(f"DROP DATA SERVER {lost_id}")["results"][0]["error"]
+    other.rows(f"DROP DATA SERVER {lost_id} FORCE")
+    run_import(other, lost.root)
+    assert points(other) == {("m", 1, "v"): 1}
 
 
 def test_delete_of_one_replica_applies_to_all(cluster: Cluster, target: Daemon) -> None:
