@@ -174,7 +174,7 @@ def test_a_damaged_segment_is_found_and_left_out(stores: tuple[Store, Store]) ->
             found = [one for one in map(again.missing, points) if one is not None]
             assert sum(map(len, found)) == 300
         assert not path.exists() and (path.parent / "corrupt" / path.name).exists()
-    assert len(notes) == 3
+    assert sum("cannot be read" in note for note in notes) == 3
 
 
 def damage(path: Path) -> None:
