@@ -111,3 +111,17 @@ def test_machines_that_ran_alone_before_form_one_cluster(cluster: Cluster, tmp_p
     cluster.wait_servers(3)
     assert [daemon.rows("SELECT v FROM m", db="d", epoch="ns") for daemon in cluster.daemons] == [[[1, 1]]] * 3
     assert len(list((machines["a"].root).glob("*.alone-*"))) == 4
+
+
+def test_a_new_node_with_a_stale_file_reports_the_file(cluster: Cluster, tmp_path: Path) -> None:
+    path, stale = tmp_path / "cluster.toml", tmp_path / "stale.toml"
+    member, late = cluster.add(), cluster.add()
+    write_file(path, {"a": member}, {})
+    member.start()
+    write_file(stale, {"a": member, "b": late}, {})
+    stale.write_text(stale.read_text().replace(SECRET, SECRET[::-1] + "0"))
+    late.start(wait=False)
+    wait_until(lambda: f"{stale} is stale" in late.log, "it reports the likely cause")
+    late.kill()
+    stale.write_text(stale.read_text().replace(SECRET[::-1] + "0", SECRET))
+    late.start()
