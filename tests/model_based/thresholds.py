@@ -176,6 +176,7 @@ NOT_LOWERED: dict[str, tuple[str, ...]] = {
         "measurement.memory_block._RUN_BYTES",
         "reading.joined_values.VALUE_BYTES",
         "reading.measurement_cache._ENTRY_BYTES",
+        "reading.shard_scan._LOOSE_ROW_BYTES",
         "recovery._LARGE_RECORD_BYTES",
     ),
     "a ratio, which small data crosses as well": (

@@ -25,9 +25,11 @@ from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS, RunLookup, WantedSe
 from dsdbd.storage.scan.scan import Scan, with_first_pieces_together
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.state import ShardState
+from dsdbd.system import query_memory
 
 _MANY_SHARDS = 4
 _SMALL_ROWS = 1_024
+_LOOSE_ROW_BYTES = 32
 
 
 class _PinnedRows(NamedTuple):
@@ -98,11 +100,14 @@ def settled_rows(states: Sequence[ShardState], measurement: str) -> SettledRows 
 
 def _pin(states: Sequence[ShardState], request: ScanRequest) -> list[_PinnedRows]:
     pinned: list[_PinnedRows] = []
+    loose_rows = 0
     try:
         for state in states:
             found = _pin_shard(state, request, among_many=len(states) >= _MANY_SHARDS)
             if found is not None:
                 pinned.append(found)
+                loose_rows += sum(map(len, found.loose))
+                query_memory.reserve(loose_rows * _LOOSE_ROW_BYTES)
     except BaseException:
         _unpin(pinned)
         raise

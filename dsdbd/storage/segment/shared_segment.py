@@ -273,8 +273,11 @@ class SharedSegment:
         ):
             low = int(group_starts[group])
             begin, end = max(start, low), min(stop, int(group_starts[group + 1]))
-            at = slice(begin - low, end - low)
-            parts.append(ValueTable(self._column_of(begin, end), times[at], versions[at], words[at], texts))
+            arrays = [array[begin - low : end - low] for array in (times, versions, words)]
+            if 2 * (end - begin) < len(times):
+                # A view would keep the whole row group in memory, for each shard of a query.
+                arrays = [array.copy() for array in arrays]
+            parts.append(ValueTable(self._column_of(begin, end), arrays[0], arrays[1], arrays[2], texts))
         return concat_values(parts)
 
     def read_fields(self, fields: Int64s) -> ValueTable:
