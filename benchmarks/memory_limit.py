@@ -131,6 +131,18 @@ def _write(daemon: Daemon, batches: Iterable[Batch], outcome: Outcome) -> None:
         outcome.written = outcome.written[0] + batch.count, outcome.written[1] + batch.total
 
 
+def _stored(daemon: Daemon) -> tuple[int, int]:
+    """Return the count and the sum of all values, with one query per shard group."""
+    rows = []
+    for _, database, _, start, end, *_ in daemon.rows("SHOW SHARD GROUPS"):
+        if database == "d":
+            statement = f"SELECT count(n), sum(n) FROM /.*/ WHERE time >= '{start}' AND time < '{end}'"
+            result = daemon.query(statement, db="d", timeout_s=_TIMEOUT_S)["results"][0]
+            assert "error" not in result, result
+            rows += [series["values"][0] for series in result.get("series", ())]
+    return sum(row[1] for row in rows), sum(row[2] for row in rows)
+
+
 def run(root: Path, group: ControlGroup, batches: Iterable[Batch], queries: Sequence[str], pause_s: float) -> Outcome:
     """Write the batches while three clients query with pauses, then verify the stored points after a restart."""
     outcome, daemon, is_done = Outcome(), Daemon(root, prefix=group.prefix), threading.Event()
@@ -159,8 +171,7 @@ def run(root: Path, group: ControlGroup, batches: Iterable[Batch], queries: Sequ
         daemon.kill()
         daemon.start()
         outcome.queries.update(f"after the restart, {_query(daemon, statement)}" for statement in queries)
-        rows = daemon.rows("SELECT count(n), sum(n) FROM /.*/", db="d", timeout_s=_TIMEOUT_S)  # type: ignore[arg-type]
-        outcome.stored = sum(row[1] for row in rows), sum(row[2] for row in rows)
+        outcome.stored = _stored(daemon)
     finally:
         outcome.oom_kills = group.oom_kills()
         daemon.kill()
