@@ -67,9 +67,9 @@ def _change_stored_batches(change: Callable[[Any], Any]) -> None:
     """Let the storage engine take ``change(batch)`` for each batch."""
     from dsdbd.storage.store import Store
 
-    def submit(self: Store, key: Any, batch: Any, encoded: bytes | None = None) -> Any:
+    def submit(self: Store, key: Any, batch: Any, encoded: bytes | None = None, **options: Any) -> Any:
         changed = change(batch)
-        return original(self, key, changed, encoded if changed is batch else None)
+        return original(self, key, changed, encoded if changed is batch else None, **options)
 
     original = replace_part(Store, "submit", submit)
 
