@@ -21,9 +21,10 @@ _SMALL_BUDGET_BYTES = 4 << 30
 
 def configure(invocation: Invocation) -> None:
     """Prepare the process for running a node. Variables that the operator has set take precedence."""
-    configured_bytes = 0
-    with contextlib.suppress(ConfigError):  # reported when the node reads its configuration
-        configured_bytes = load_config(invocation.config_path, os.environ, invocation.flags).data.max_memory_bytes
+    configured_bytes, path = 0, invocation.config_path
+    with contextlib.suppress(ConfigError, OSError):  # reported when the node reads its configuration
+        if path is None or path.is_file():  # a pipe can be read only once
+            configured_bytes = load_config(path, os.environ, invocation.flags).data.max_memory_bytes
     budget_bytes = MemoryBudget(configured_bytes).total_bytes
     memory.keep_freed_memory(budget_bytes)
     if budget_bytes < _SMALL_BUDGET_BYTES:

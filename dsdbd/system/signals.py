@@ -13,6 +13,7 @@ def ignore_meaningless_signals(*, and_hangup: bool) -> None:
     ``and_hangup`` also ignores SIGHUP, until the process installs a handler for it.
     """
     for number in (*_MEANINGLESS, *range(signal.SIGRTMIN, signal.SIGRTMAX + 1)):
-        signal.signal(number, signal.SIG_IGN)
+        if signal.getsignal(number) == signal.SIG_DFL:  # a profiler or debugger may have installed a handler
+            signal.signal(number, signal.SIG_IGN)
     if and_hangup:
         signal.signal(signal.SIGHUP, signal.SIG_IGN)

@@ -118,7 +118,7 @@ def test_names_in_the_metadata_are_limited(cluster: Cluster) -> None:
 
 
 def test_full_index_rejects_only_new_series_until_some_are_dropped(cluster: Cluster) -> None:
-    node = cluster.add(settings={"data": ['max-memory = "256m"']}).start()
+    node = cluster.add(settings={"data": ['max-memory = "256m"']}, installed=True).start()
     node.rows("CREATE DATABASE d")
 
     def batch(number: int, time_s: int = 1) -> str:

@@ -174,7 +174,7 @@ def test_a_stopped_node_and_a_broken_configuration_are_reported_from_this_machin
     assert "Sesame" not in "".join(found.values())
     assert json.loads(found["machine.json"])["processors"]["usable"] > 0
     assert run(tmp_path / "named.zip", *flags, "-anonymous", environ={"HOME": str(tmp_path)}) == 1
-    assert "the names to replace are not known" in capsys.readouterr().err
+    assert "needs the node's configuration to find the names to replace" in capsys.readouterr().err
 
 
 def test_no_file_is_overwritten_and_none_is_left_after_a_failure(

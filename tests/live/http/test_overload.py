@@ -50,8 +50,8 @@ def test_writes_are_refused_while_memory_is_full_and_go_on_afterwards(tmp_path: 
         # One batch may have come in while the heads were counted.
         assert daemon.metric("dsdb_storage_head_bytes") < HEAD_BYTES + 500_000
         assert daemon.metric("dsdb_storage_refused_writes_total", reason="overloaded") >= 1
-        assert daemon.rows("SELECT count(v) FROM m", db="d", epoch="ns") == [[0, stored]]
         assert daemon.write("small v=1 1", db="d").status == 503
+        assert daemon.rows("SELECT count(v) FROM m", db="d", epoch="ns") == [[0, stored]]
         assert daemon.process is not None
         daemon.process.send_signal(signal.SIGUSR1)
         wait_until(lambda: daemon.write(body(), db="d").status == 204, "writes go on when there is memory again")

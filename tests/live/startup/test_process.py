@@ -37,11 +37,15 @@ def test_signals_do_not_terminate_the_daemon_or_its_sql_workers(cluster: Cluster
     assert ask(node, "SELECT 1").status == 200
     before = workers(node.process.pid)
     assert before
-    for pid in (node.process.pid, *before):
+    for pid in before:
         for number in SIGNALS:
             os.kill(pid, number)
     assert ask(node, "SELECT 1").status == 200
     assert set(before) <= set(workers(node.process.pid))
+    # Last, because SIGHUP reloads the configuration, which replaces the workers.
+    for number in SIGNALS:
+        os.kill(node.process.pid, number)
+    assert ask(node, "SELECT 1").status == 200
 
 
 def test_disk_error_has_the_exit_code_after_which_systemd_restarts(cluster: Cluster) -> None:

@@ -106,6 +106,7 @@ def knows_functions(daemon: Daemon) -> bool:
 FUNCTIONS = Path(__file__).with_name("sql_functions.py")
 USERS = ("http", "auth-enabled = true")
 EFFECTS: dict[tuple[str, str], Callable[[Daemon], bool]] = {
+    ("data", "series-limit = 1"): lambda daemon: b"limit of 1 series" in daemon.write("m,t=c v=1 3", db="d").body,
     ("data", "query-log-enabled = false"): hides_statements,
     ("cluster", "max-concurrent-queries = 1"): limits_queries,
     ("cluster", 'query-timeout = "1ms"'): lambda daemon: "query-timeout limit exceeded" in answer(daemon, BIG),

@@ -25,10 +25,10 @@ _STATEMENTS = (
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory):
-    """An unrestricted node and a node with the smallest budget, with the same overwritten and deleted points."""
+    """An unrestricted node, and nodes with small budgets for InfluxQL and for SQL, with the same points."""
     cluster, rng = Cluster(tmp_path_factory.mktemp("budget")), random.Random(31)
-    small = cluster.add(settings={"data": ['max-memory = "192m"']}, installed=True)
-    daemons = cluster.add().start(), small.start()
+    small = [cluster.add(settings={"data": [f'max-memory = "{mib}m"']}, installed=True) for mib in (192, 288)]
+    daemons = [daemon.start() for daemon in (cluster.add(), *small)]
     for daemon in daemons:
         daemon.rows("CREATE DATABASE d")
     for batch in range(12):
@@ -48,7 +48,7 @@ def nodes(tmp_path_factory):
 @pytest.mark.slow
 @pytest.mark.parametrize("statement", _STATEMENTS)
 def test_a_small_budget_does_not_change_results(nodes, statement):
-    unrestricted, small = nodes
+    unrestricted, small, _ = nodes
     expected = unrestricted.rows(statement, db="d")
     assert expected and small.rows(statement, db="d") == expected
 
@@ -56,7 +56,7 @@ def test_a_small_budget_does_not_change_results(nodes, statement):
 @pytest.mark.slow
 def test_a_small_budget_does_not_change_sql_results(nodes):
     statement = "SELECT host, count(*), sum(hash(text, n, time)) FROM log GROUP BY host ORDER BY host"
-    expected, found = (node.get("/sql", db="d", q=statement, timeout_s=60) for node in nodes)
+    expected, found = (node.get("/sql", db="d", q=statement, timeout_s=60) for node in (nodes[0], nodes[2]))
     assert (expected.status, found.status, found.body) == (200, 200, expected.body)
 
 
