@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import shutil
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -491,3 +492,23 @@ def test_many_new_series_have_their_numbers_before_the_log_gets_them(tmp_path: P
     store.submit(KEY, Batch(2, points)).result(10)
     assert sum(map(len, known)) == 2_000
     store.close()
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_small_pieces_return_the_rows_of_large_pieces(tmp_path: Path, seed: int) -> None:
+    """Segments with gaps between them, and rows in memory that overwrite some of them and span all gaps."""
+    rng = random.Random(seed)
+    batches = [
+        [(f"h{rng.randrange(3)}", low + rng.randrange(high - low), {"f": rng.random()}) for _ in range(60)]
+        for low, high in [*((at // 2 * 100, at // 2 * 100 + 80) for at in range(10)), (0, 520)]
+    ]
+    expected = {(host, time_ns) for batch in batches for host, time_ns, _ in batch}
+    found = []
+    for piece_bytes in (64, 64 << 20):
+        store = open_store(tmp_path / str(piece_bytes), piece_bytes=piece_bytes, merge_files=1_000)
+        for version, batch in enumerate(batches, 1):
+            store.flush()
+            put(store, version, batch)
+        found.append(scan(store.shards()[0], fields=["f"]))
+        store.close()
+    assert found[0] == found[1] and len(found[0]) == len(expected)

@@ -16,6 +16,7 @@ from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import Edge, Piece, SeriesSet
 from dsdbd.storage.blocks.rows import concat_fields, concat_rows, merge_versions, series_starts, sort_rows
+from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.storage.scan.block_reader import PIECE_ROWS, BlockReader
 from dsdbd.storage.scan.run_selection import (
@@ -139,10 +140,26 @@ class Scan(msgspec.Struct, frozen=True):
         may_merge = overlapping is not None or any(self.reader.sources[part.source].deletions for part in parts)
         if may_merge and sum(part.rows() for part in parts) > limit:
             # A merge reads all of its blocks in turn, and would decode them repeatedly if they exceeded the cache.
-            for group in time_groups(parts, max(limit // 2, 1)):
+            for group in self._by_time(parts, max(limit // 2, 1)):
                 yield from self._read_group(group, overlapping_series(group, len(self.series)))
         else:
             yield from self._read_group(parts, overlapping)
+
+    def _by_time(self, parts: Sequence[RunSelection], rows: int) -> Iterator[Sequence[RunSelection]]:
+        """Yield the rows in groups that share no timestamp.
+
+        Rows in memory are cut at the gaps between segments, because one block can hold the rows of many shards.
+        """
+        sources = self.reader.sources
+        in_memory = [part for part in parts if isinstance(sources[part.source].block, MemoryBlock)]
+        in_files = [part for part in parts if not isinstance(sources[part.source].block, MemoryBlock)]
+        groups = time_groups(in_files, rows)
+        if len(groups) == 1:
+            yield parts
+            return
+        starts = [min(int(part.first_ns.min()) for part in group) for group in groups[1:]]
+        for group, low, high in zip(groups, [MIN_NS, *starts], [*(at - 1 for at in starts), MAX_NS], strict=True):
+            yield sorted([*group, *self.reader.narrow(in_memory, low, high)], key=lambda part: part.source)
 
     def _read_group(self, parts: Sequence[RunSelection], overlapping: Bools | None) -> Iterator[Piece]:
         limit = self.reader.piece_rows
