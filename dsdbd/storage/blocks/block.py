@@ -59,6 +59,10 @@ class Block(Protocol):
     def piece_rows(self) -> int:
         """The maximum number of rows to read at a time."""
 
+    @property
+    def is_in_memory(self) -> bool:
+        """Whether the rows can be read without decoding a file."""
+
     def runs(self) -> Runs:
         """The runs; the series of a segment must have been numbered."""
 

@@ -25,6 +25,8 @@ class MemoryBlock:
 
     __slots__ = ("__weakref__", "_runs", "columns", "fields", "rows", "size_bytes", "time_ns", "unique", "version")
 
+    is_in_memory = True
+
     def __init__(self, runs: Runs, time_ns: Int64s, version: Int64s, columns: Mapping[str, Column]) -> None:
         self._runs = runs
         self.time_ns = time_ns

@@ -16,7 +16,6 @@ from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import Edge, Piece, SeriesSet
 from dsdbd.storage.blocks.rows import concat_fields, concat_rows, merge_versions, series_starts, sort_rows
-from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.storage.scan.block_reader import PIECE_ROWS, BlockReader
 from dsdbd.storage.scan.run_selection import (
@@ -151,8 +150,8 @@ class Scan(msgspec.Struct, frozen=True):
         Rows in memory are cut at the gaps between segments, because one block can hold the rows of many shards.
         """
         sources = self.reader.sources
-        in_memory = [part for part in parts if isinstance(sources[part.source].block, MemoryBlock)]
-        in_files = [part for part in parts if not isinstance(sources[part.source].block, MemoryBlock)]
+        in_memory = [part for part in parts if sources[part.source].block.is_in_memory]
+        in_files = [part for part in parts if not sources[part.source].block.is_in_memory]
         groups = time_groups(in_files, rows)
         if len(groups) == 1:
             yield parts

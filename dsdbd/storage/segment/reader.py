@@ -60,6 +60,8 @@ class Segment:
     Unix time of its writing.
     """
 
+    is_in_memory = False
+
     def __init__(self, path: Path, low: int, high: int, cache: ColumnCache | None = None) -> None:
         """Read the footer. Raises CorruptData, OSError."""
         self.path = path
