@@ -97,6 +97,10 @@ class NotFound(RequestError):
     code = "not_found"
 
 
+TOO_LARGE = "Request Entity Too Large"
+"""InfluxDB's message for BodyTooLarge."""
+
+
 class BodyTooLarge(RequestError):
     """A request body is over its limit."""
 

@@ -22,7 +22,6 @@ from dsdbd.system.memory_budget import Share
 if TYPE_CHECKING:
     from dsdbd.coordinator.services import Services
     from dsdbd.meta.state import MetaState
-    from dsdbd.system.memory_budget import MemoryBudget
 
 log = structlog.get_logger("daemon")
 _KEY_CACHE_FRACTION = 0.07
@@ -90,7 +89,6 @@ async def open_store(services: Services) -> None:
         settled=repair.settled_tombstone_version,
         accepts_any_type=lambda: _may_have_lost_types(node.metadata.state),
     )
-    _track_memory(node.memory, store)
 
     def tell(sentence: str) -> None:
         log.info("opening the storage", progress=sentence)
@@ -100,12 +98,6 @@ async def open_store(services: Services) -> None:
     if services.marks.refill:
         await _finish_accepting_loss(services, store)
     storage.opened = store
-
-
-def _track_memory(memory: MemoryBudget, store: Store) -> None:
-    memory.track(Share.SERIES, lambda: store.index.memory.used_bytes() + store.index.limit.size_bytes())
-    memory.track(Share.CACHES, lambda: store.index.memory.key_caches.size_bytes)
-    memory.on_pressure(store.index.memory.key_caches.clear)
 
 
 def _may_have_lost_types(state: MetaState) -> bool:

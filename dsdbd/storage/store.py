@@ -187,6 +187,9 @@ class Store:
             memory.on_pressure(cache.shrink)
         memory.track(Share.CACHES, self._digest_bytes)
         memory.on_pressure(self._forget_digests)
+        memory.track(Share.SERIES, lambda: self.index.memory.used_bytes() + self.index.limit.size_bytes())
+        memory.track(Share.CACHES, lambda: self.index.memory.key_caches.size_bytes)
+        memory.on_pressure(self.index.memory.key_caches.clear)
 
     def _digest_bytes(self) -> int:
         return sum(digests.size_bytes() for shard in self.shards() if (digests := shard.state.small_digests))

@@ -96,6 +96,10 @@ class MemoryBudget:
         self._used_bytes = 0
         self._measured_s = self._released_s = -math.inf
 
+    def __str__(self) -> str:
+        """Describe the budget for messages."""
+        return f"memory budget of {self.total_bytes >> 20} MiB ({self.source})"
+
     def limit_bytes(self, share: Share, fraction: float = 1.0) -> int:
         """Return the size of a share, or of a fraction of it."""
         return int((max(self.total_bytes, MIN_MEMORY_BYTES) - PROGRAM_BYTES) * _PERCENT[share] // 100 * fraction)
@@ -153,11 +157,10 @@ class MemoryBudget:
 
     def problems(self) -> list[str]:
         """Return the warnings for the health check."""
-        budget = f"the memory budget of {self.total_bytes >> 20} MiB ({self.source})"
         if self.total_bytes < MIN_MEMORY_BYTES:
-            return [f"{budget} is below the minimum of {MIN_MEMORY_BYTES >> 20} MiB; give the node more memory"]
+            return [f"the {self} is below the minimum of {MIN_MEMORY_BYTES >> 20} MiB; give the node more memory"]
         if time.monotonic() - self._rejected_s < _WARNING_S:
-            return [f"requests are being rejected because {budget} is exhausted; reduce the load or add memory"]
+            return [f"requests are being rejected because the {self} is exhausted; reduce the load or add memory"]
         return []
 
     def rejection(self, what: str, remedy: str = "send fewer requests concurrently") -> Overloaded:
@@ -165,7 +168,6 @@ class MemoryBudget:
         self.rejections += 1
         self._rejected_s = time.monotonic()
         return Overloaded(
-            f"{what}: this node uses {self.measured_bytes() >> 20} MiB of its memory budget of "
-            f"{self.total_bytes >> 20} MiB ({self.source}); retry later, and if this persists, {remedy} or give the "
-            "node more memory"
+            f"{what}: this node uses {self.measured_bytes() >> 20} MiB of its {self}; retry later, and if this "
+            f"persists, {remedy} or give the node more memory"
         )

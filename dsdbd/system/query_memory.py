@@ -47,9 +47,8 @@ class QueryMemory:
             return
         if size_bytes > self._limit_bytes:
             raise RequestError(
-                f"the query needs more than {self._limit_bytes >> 20} MiB, the maximum within this node's memory "
-                f"budget of {self._budget.total_bytes >> 20} MiB ({self._budget.source}); select fewer rows with "
-                "WHERE, LIMIT or coarser groups, or give the node more memory"
+                f"the query needs more than {self._limit_bytes >> 20} MiB, the maximum within this node's "
+                f"{self._budget}; select fewer rows with WHERE, LIMIT or coarser groups, or give the node more memory"
             )
         self._reserved_bytes[thread] = size_bytes
         # The results that the thread holds are measured already.

@@ -6,7 +6,7 @@ import asyncio
 import time
 from typing import TYPE_CHECKING
 
-from dsdbd.errors import BodyTooLarge
+from dsdbd.errors import TOO_LARGE, BodyTooLarge
 from dsdbd.model.samples import Samples
 from dsdbd.system.memory_budget import Share
 
@@ -32,9 +32,8 @@ def check_cardinality(memory: MemoryBudget, points: Sequence[Points]) -> None:
     for count, size_bytes, what in ((series, _SERIES_BYTES, "series"), (fields, _FIELD_BYTES, "fields")):
         if count * size_bytes > share_bytes:
             raise BodyTooLarge(
-                f"Request Entity Too Large: with a memory budget of {memory.total_bytes >> 20} MiB ({memory.source}), "
-                f"this node accepts at most {share_bytes // size_bytes} different {what} per request, and this "
-                f"request has {count}; send smaller batches"
+                f"{TOO_LARGE}: with a {memory}, this node accepts at most {share_bytes // size_bytes} different {what} "
+                f"per request, and this request has {count}; send smaller batches"
             )
 
 

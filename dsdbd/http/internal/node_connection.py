@@ -14,7 +14,7 @@ import structlog
 
 from dsdbd import limits
 from dsdbd.cluster.rpc import signing
-from dsdbd.errors import BodyTooLarge, DSDBError
+from dsdbd.errors import TOO_LARGE, BodyTooLarge, DSDBError
 from dsdbd.http.auth.node_signature import is_between_loopback
 from dsdbd.http.server.arriving_body import ArrivingBody
 from dsdbd.http.server.request_metrics import REQUESTS
@@ -142,7 +142,7 @@ class NodeConnection(asyncio.Protocol):
         refusal = None
         try:
             if head.body_bytes > limits.MAX_INTERNAL_BODY_BYTES:
-                raise BodyTooLarge("Request Entity Too Large")
+                raise BodyTooLarge(TOO_LARGE)
             self._answer = self._route.begin(path, head.headers)
         except DSDBError as error:
             refusal = error

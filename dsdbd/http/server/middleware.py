@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import structlog
 from aiohttp import web
 
-from dsdbd.errors import BodyTooLarge, DSDBError, RequestError
+from dsdbd.errors import TOO_LARGE, BodyTooLarge, DSDBError, RequestError
 from dsdbd.http.server.request_metrics import REQUESTS
 from dsdbd.http.server.request_stats import QUERY_PATHS, WRITE_PATHS
 from dsdbd.http.server.responses import FROM_NODE, USER_NAME, error_response, request_id
@@ -41,7 +41,7 @@ async def answer_errors(request: web.Request, handler: Handler) -> web.StreamRes
             return _broken_off(request)
         return error_response(error, request)
     except web.HTTPRequestEntityTooLarge:
-        return error_response(BodyTooLarge("Request Entity Too Large"), request)
+        return error_response(BodyTooLarge(TOO_LARGE), request)
     except web.HTTPException as error:
         if error.status not in (404, 405):
             raise

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pyarrow as pa
 from aiohttp import web
 
-from dsdbd.errors import BodyTooLarge, RequestError
+from dsdbd.errors import TOO_LARGE, BodyTooLarge, RequestError
 
 if TYPE_CHECKING:
     from dsdbd.cluster.load.byte_budget import Hold
@@ -20,7 +20,6 @@ _MAX_VARINT_BYTES = 5
 _GZIP = 16 + zlib.MAX_WBITS
 GZIP_MAGIC = b"\x1f\x8b\x08"
 _HEADER_BYTES = 10
-TOO_LARGE = "Request Entity Too Large"
 
 
 async def read_body(

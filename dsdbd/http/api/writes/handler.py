@@ -9,9 +9,9 @@ from msgspec.structs import replace
 
 from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.coordinator.writes.consistency import client_error
-from dsdbd.errors import BodyTooLarge, DSDBError, NotFound, RequestError
+from dsdbd.errors import TOO_LARGE, BodyTooLarge, DSDBError, NotFound, RequestError
 from dsdbd.http.api.writes.formats import BodyFormat
-from dsdbd.http.server.request_body import GZIP_MAGIC, TOO_LARGE, read_body, unpack
+from dsdbd.http.server.request_body import GZIP_MAGIC, read_body, unpack
 from dsdbd.inputs.intake import INLINE_BYTES
 from dsdbd.limits import MAX_WRITE_BYTES_HELD
 from dsdbd.system.memory_budget import Share
@@ -71,8 +71,8 @@ class WriteHandler:
         if not (is_reduced and isinstance(error, BodyTooLarge) and error.message == TOO_LARGE):
             return error
         return BodyTooLarge(
-            f"{error.message}: with a memory budget of {memory.total_bytes >> 20} MiB ({memory.source}), this node "
-            f"accepts at most {self.max_body_bytes()} bytes per request; send smaller batches"
+            f"{TOO_LARGE}: with a {memory}, this node accepts at most {self.max_body_bytes()} bytes per request; "
+            "send smaller batches"
         )
 
     def serve(self, body_format: BodyFormat) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
