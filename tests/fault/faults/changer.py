@@ -34,14 +34,25 @@ class MembershipChanger:
     def __init__(self, nemesis: Nemesis) -> None:
         self._nemesis = nemesis
         self._thread: threading.Thread | None = None
+        self._deferred: dict[str, int] = {}
+        self._started: set[str] = set()
 
-    def begin(self, kind: str, pick: int) -> bool:
-        """Start a change; False while another one runs."""
-        if self._thread is not None and self._thread.is_alive():
-            return False
-        self._thread = threading.Thread(target=self._run, args=(kind, pick), daemon=True)
-        self._thread.start()
-        return True
+    def request(self, kind: str, pick: int) -> None:
+        """Start a change. While another one runs, it is deferred if its kind has not run yet, and skipped otherwise."""
+        if not self._is_busy() or kind not in self._started:
+            self._deferred.setdefault(kind, pick)
+        self.start_deferred()
+
+    def start_deferred(self) -> None:
+        """Start the oldest deferred change, unless another one runs."""
+        if self._deferred and not self._is_busy():
+            kind = next(iter(self._deferred))
+            self._started.add(kind)
+            self._thread = threading.Thread(target=self._run, args=(kind, self._deferred.pop(kind)), daemon=True)
+            self._thread.start()
+
+    def _is_busy(self) -> bool:
+        return self._thread is not None and self._thread.is_alive()
 
     def end(self) -> None:
         """Wait until the last change is completed or has failed."""

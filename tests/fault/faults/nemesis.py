@@ -97,14 +97,17 @@ class Nemesis:
         Membership changes run beside them. All faults are healed on return.
         """
         while time.monotonic() < until_s and self.faults < most and not ending():
+            self.changer.start_deferred()
             group = [next(faults)]
             if group[0].kind in MEMBERSHIP:
-                self.changer.begin(group[0].kind, group[0].victims[0])
+                self.changer.request(group[0].kind, group[0].victims[0])
                 time.sleep(group[0].pause_s)
                 continue
             if group[0].with_next:
                 second = next(faults)
-                if second.kind not in ALONE | MEMBERSHIP:
+                if second.kind in MEMBERSHIP:
+                    self.changer.request(second.kind, second.victims[0])
+                elif second.kind not in ALONE:
                     group.append(second)
             time.sleep(group[0].pause_s)
             threads = [threading.Thread(target=self._inject_or_fail, args=(fault,), daemon=True) for fault in group]
