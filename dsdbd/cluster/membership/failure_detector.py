@@ -96,13 +96,16 @@ class FailureDetector:
         return {number for number, watched in self._by_data_id.items() if watched.is_full}
 
     def restricting_series(self) -> set[int]:
-        """Return the IDs of the other data nodes that last reported that they can reject new series."""
-        return {number for number, watched in self._by_data_id.items() if watched.restricts_series}
+        """Return the IDs of the other data nodes that can reject new series, or have not reported yet."""
+        self._follow_members()
+        return {number for number, watched in self._by_data_id.items() if watched.may_restrict_series}
 
     def series_check_address(self, data_id: int) -> str | None:
         """Return the address of a data node, or None if it is down or its version has no series check."""
         watched = self._by_data_id.get(data_id)
-        return None if watched is None or watched.state.is_down or watched.restricts_series is None else watched.address
+        if watched is None or watched.state.is_down:
+            return None
+        return watched.address if watched.may_restrict_series or watched.restricts_series is not None else None
 
     def was_paused(self) -> bool:
         """Whether this process was paused until just now, before the detector has noted it. Any thread may call it."""

@@ -53,6 +53,11 @@ class WatchedPeer(msgspec.Struct):
     cluster_file: str = ""
     """Digest of the file for all machines that it was started with; empty without one."""
 
+    @property
+    def may_restrict_series(self) -> bool:
+        """Whether it can reject new series. This is assumed until it responds to the first probe."""
+        return bool(self.restricts_series) or not (self.started_ns or self.state.is_down)
+
     def figures(self, now_s: float) -> dict[str, float]:
         """What is known of the node and its link: names as in ``dsdb_peer`` of the metrics."""
         return {

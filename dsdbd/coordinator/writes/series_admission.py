@@ -93,9 +93,8 @@ class SeriesAdmission:
     def is_restricting(self) -> bool:
         """Whether this node can reject new series now. Any thread may read it."""
         store = self._storage.opened
-        return store is not None and bool(
-            self._node.config.data.series_limit or not store.index.memory.accepts_new_series
-        )
+        is_full = store is not None and not store.index.memory.accepts_new_series
+        return is_full or self._node.config.data.series_limit > 0
 
     def _checks(self) -> Iterator[Check]:
         store = self._storage.opened
