@@ -11,6 +11,7 @@ import threading
 from collections.abc import Sequence
 from pathlib import Path
 
+from dsdbd.config import load_config
 from dsdbd.errors import DSDBError, StartError, UsageError
 from dsdbd.startup import allocators, command_line
 from dsdbd.startup.imports import quick_imports
@@ -66,10 +67,11 @@ def _obey(words: Sequence[str]) -> int:
                     from dsdbd.startup import recover
                 return recover.run(invocation, os.environ)
             case command_line.Command.RUN:
-                allocators.configure(invocation)
+                config = load_config(invocation.config_path, os.environ, invocation.flags)
+                allocators.configure(config.data.max_memory_bytes)
                 with quick_imports():
                     from dsdbd import node
-                return node.run(invocation)
+                return node.run(invocation, config)
     except UsageError as error:
         sys.stderr.write("\n".join((*lost_settings(os.environ), error.message)) + "\n")
         return error.exit_code

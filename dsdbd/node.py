@@ -98,9 +98,9 @@ _WRITE_OUT_S = 5.0
 """Of it, for writing out what is in memory; the log keeps the rest for the next start."""
 
 
-def run(invocation: Invocation) -> int:
+def run(invocation: Invocation, config: Config) -> int:
     """Run this process as a node until it ends; returns the exit code. Raises DSDBError."""
-    return process.run(invocation, partial(serve, partial(process.read_config, invocation)))
+    return process.run(invocation, config, partial(serve, partial(process.read_config, invocation)))
 
 
 def make_services(node: LocalNode, marks: DiskMarks, forward: Forward | None = None) -> Services:

@@ -30,10 +30,10 @@ Serve = Callable[[Config, DiskMarks], Coroutine[Any, Any, None]]
 log = structlog.get_logger("daemon")
 
 
-def run(invocation: Invocation, serve: Serve) -> int:
+def run(invocation: Invocation, config: Config, serve: Serve) -> int:
     """Run ``serve`` until it ends; returns the exit code. Raises DSDBError."""
     try:
-        _run(invocation, serve)
+        _run(invocation, config, serve)
     except DSDBError:
         raise
     except Exception:
@@ -48,9 +48,8 @@ def read_config(invocation: Invocation) -> Config:
     return load_config(invocation.config_path, os.environ, invocation.flags)
 
 
-def _run(invocation: Invocation, serve: Serve) -> None:
+def _run(invocation: Invocation, config: Config, serve: Serve) -> None:
     set_up_logging(os.environ)
-    config = read_config(invocation)
     set_level(config.logging.level)
     log.info("starting", version=VERSION, pid=os.getpid(), config=str(config.source or "built-in defaults"))
     for warning in config.warnings:

@@ -17,14 +17,12 @@ from dsdbd.storage import Store, StoreSettings
 from dsdbd.storage.segment.format import FIRST_FORMAT, FORMAT
 from dsdbd.system import service_manager
 from dsdbd.system.clock import until_beat_s
-from dsdbd.system.memory_budget import Share
 
 if TYPE_CHECKING:
     from dsdbd.coordinator.services import Services
     from dsdbd.meta.state import MetaState
 
 log = structlog.get_logger("daemon")
-_KEY_CACHE_FRACTION = 0.07
 _LOOK_FOR_DISK_S = 1.0
 _COUNT_EVERY_S = 60.0
 """How often the marks of the directories are renewed; by them an older copy of a directory is recognized."""
@@ -71,9 +69,6 @@ async def open_store(services: Services) -> None:
         merge_bytes_per_s=config.data.compact_throughput_bytes,
         read_cache_bytes=config.data.read_cache_size_bytes,
         reserve_bytes=config.data.reserve_bytes,
-        # Caches give way to the index: an eviction costs time, but a full index rejects points.
-        series_bytes=node.memory.limit_bytes(Share.SERIES) + node.memory.limit_bytes(Share.CACHES),
-        key_cache_bytes=node.memory.limit_bytes(Share.CACHES, _KEY_CACHE_FRACTION),
     )
     store = Store(
         data_dir=config.data.dir,

@@ -90,6 +90,12 @@ class StoreSettings(msgspec.Struct, frozen=True):
     portion_values: int = 1 << 20
 
     def within(self, budget: MemoryBudget) -> StoreSettings:
-        """Return these settings with each size reduced to its part of a memory budget."""
+        """Return these settings with each size reduced to its part of a memory budget, and the index sized by it."""
         limits = {name: budget.limit_bytes(share, fraction) for name, (share, fraction) in _BUDGET_PARTS.items()}
-        return replace(self, **{name: min(getattr(self, name), limit) for name, limit in limits.items()})
+        return replace(
+            self,
+            # Caches give way to the index: an eviction costs time, but a full index rejects points.
+            series_bytes=budget.limit_bytes(Share.SERIES) + budget.limit_bytes(Share.CACHES),
+            key_cache_bytes=budget.limit_bytes(Share.CACHES, 0.07),
+            **{name: min(getattr(self, name), limit) for name, limit in limits.items()},
+        )

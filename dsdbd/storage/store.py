@@ -497,7 +497,7 @@ class Store:
         if time.monotonic() - self._memory_returned_s > _RETURN_MEMORY_S:
             self._memory_returned_s = time.monotonic()
             return_freed_memory()
-        self._memory.is_exhausted()  # releases memory even if no request asks for any
+        self._memory.release_if_short()  # even if no request asks for memory
         try:
             if shards or self._trim_wanted:
                 self._trim_wanted = False

@@ -122,6 +122,11 @@ class MemoryBudget:
 
     def has_room(self, size_bytes: int) -> bool:
         """Return whether more memory may be allocated, after releasing memory if it is short. Hold no lock."""
+        self.release_if_short(size_bytes)
+        return self._used_bytes + size_bytes <= self._threshold_bytes
+
+    def release_if_short(self, size_bytes: int = 0) -> None:
+        """Release memory if an allocation of this size would bring the node close to its budget. Hold no lock."""
         now_s = time.monotonic()
         if now_s - self._measured_s > _MEASUREMENT_AGE_S:
             self._measured_s, self._used_bytes = now_s, self.measured_bytes()
@@ -134,7 +139,6 @@ class MemoryBudget:
                     self._release(release_above_bytes)
             finally:
                 self._releasing.release()
-        return self._used_bytes + size_bytes <= self._threshold_bytes
 
     def is_exhausted(self) -> bool:
         """Return whether new work has to wait for memory; see ``has_room``."""
