@@ -69,7 +69,8 @@ class SqlEngine:
         async def end() -> None:
             cleanup.close()
 
-        return SqlAnswer(schema, _batches(first_batches, execution), end, rows.warning)
+        warning = "; ".join(filter(None, (execution.warning(), rows.warning)))
+        return SqlAnswer(schema, _batches(first_batches, execution), end, warning)
 
     async def describe(self, text: str, session: SqlSession) -> Description:
         """Return the parameter types and result columns of a statement without running it. Raises like ``run``."""

@@ -13,10 +13,11 @@ Small queries that repeat are answered before all that by ``PreparedQueries.answ
 
 Why a replica is not asked: ``ReplicaHealth.preferred_owner`` ranks the owners of a shard. A node that is down comes
 last, and before it a replica that may miss points: after a start, an absence, damage or a refusal, while hints for it
-wait, or while it is being taken over. Such a replica answers only where there is no other, and first waits until it has
-caught up (``ReplicaHealth.wait_until_caught_up``). An owner that fails is replaced by the next one for its shards; a
-shard without any fails the query by name, or is left out and named where the client allows partial results.
+wait, or while it is being taken over. Such a replica refuses the read
+(``ReplicaHealth.wait_until_caught_up``). If all reachable owners refuse, one of them is repaired as for a quorum read.
+An owner that fails is replaced by the next owner. If a shard has no owner left, the query fails and names the shard, or
+omits the shard if the client allows partial results.
 
 With ``consistency=quorum`` an owner takes in the rows of a majority of the owners before it answers
-(``ScatterGather._complete_for_quorum``).
+(``ScatterGather._repair``).
 """

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import enum
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
 from dsdbd.errors import RequestError
+from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -19,7 +20,7 @@ class ReadLevel(enum.Enum):
     """How many owners of a shard an answer rests on."""
 
     ONE = "one"
-    """One owner, as it is."""
+    """One owner. It is repaired first only if no owner is known to be up to date."""
     QUORUM = "quorum"
     """One owner, after it has taken in the rows of a quorum of the owners."""
     ALL = "all"
@@ -43,6 +44,20 @@ def parse_read_level(text: str) -> ReadLevel:
     return found
 
 
+class ReadRange(NamedTuple):
+    """Measurements (None: all) and an inclusive time range."""
+
+    measurements: frozenset[str] | None = None
+    min_ns: int = MIN_TIME_NS
+    max_ns: int = MAX_TIME_NS
+
+    def contains(self, other: ReadRange) -> bool:
+        """Return whether every row of the other range is in this range."""
+        if other.min_ns < self.min_ns or other.max_ns > self.max_ns:
+            return False
+        return self.measurements is None or (other.measurements is not None and other.measurements <= self.measurements)
+
+
 class ReadOptions(msgspec.Struct):
     """One request's options, and which shards the present statement had to leave out."""
 
@@ -53,8 +68,10 @@ class ReadOptions(msgspec.Struct):
     """Shards that were left out, with the reason."""
     answer_begun: bool = False
     """Whether the client has the begin of the answer, with the missing shards: no more may be left out."""
-    complete: dict[tuple[int, int], frozenset[str] | None] = msgspec.field(default_factory=dict)
-    """Measurements of which an owner has a quorum's rows of a shard, None for all, by (owner, shard id)."""
+    repaired: dict[tuple[int, int], list[ReadRange]] = msgspec.field(default_factory=dict)
+    """The ranges that an owner has fetched from other owners, by (owner, shard id)."""
+    unverified: str = ""
+    """The reason why a replica that may be missing points was read without a repair; empty if none was."""
     warning: str = ""
     """Describes the values that the statement omits because of their type; empty if there are none."""
 
@@ -62,7 +79,8 @@ class ReadOptions(msgspec.Struct):
         """Reset the notes for the next statement, which reads other shards and times."""
         self.missing = {}
         self.warning = ""
-        self.complete = {}
+        self.repaired = {}
+        self.unverified = ""
         self.answer_begun = False
 
     def may_omit(self, shard_id: int) -> bool:
@@ -75,24 +93,26 @@ class ReadOptions(msgspec.Struct):
             return ""
         return f"consistency=quorum needs {owners // 2 + 1} of its {owners} owners: "
 
-    def needs_completion(self, owner: int, shard_id: int, measurements: frozenset[str] | None) -> bool:
-        """Whether the owner has to take in the rows of others first, for a read of these measurements."""
-        if self.level is ReadLevel.ONE:
-            return False
-        known = self.complete.get((owner, shard_id), frozenset())
-        return known is not None and (measurements is None or not measurements <= known)
+    def needs_repair(self, owner: int, shard_id: int, wanted: ReadRange) -> bool:
+        """Return whether the owner has not yet fetched this range from other owners."""
+        return not any(done.contains(wanted) for done in self.repaired.get((owner, shard_id), ()))
 
-    def note_completed(self, owner: int, shard_ids: Collection[int], measurements: frozenset[str] | None) -> None:
-        """The owner has a quorum's rows of these shards."""
+    def note_repaired(self, owner: int, shard_ids: Collection[int], done: ReadRange) -> None:
+        """Record that the owner has fetched a range of these shards from other owners."""
         for shard_id in shard_ids:
-            known = self.complete.get((owner, shard_id), frozenset())
-            whole = measurements is None or known is None
-            self.complete[owner, shard_id] = None if whole else (known or frozenset()) | (measurements or frozenset())
+            self.repaired.setdefault((owner, shard_id), []).append(done)
 
     def message(self) -> str:
-        """Return the warning about missing shards and omitted values; empty if the result is complete."""
+        """Return the warning about missing shards, stale replicas and omitted values; empty if there is none."""
+        stale = self.unverified and (
+            "the result may be out of date, because a replica that may have missed writes could not be compared with "
+            f"a majority of the owners; check the nodes with `dsdb status` ({self.unverified})"
+        )
+        return "; ".join(filter(None, (self._missing_text(), stale, self.warning)))
+
+    def _missing_text(self) -> str:
         if not self.missing:
-            return self.warning
+            return ""
         named = ", ".join(map(str, sorted(self.missing)[:_MOST_NAMED]))
         more = len(self.missing) - _MOST_NAMED
         reason = next(iter(self.missing.values()))
@@ -100,5 +120,4 @@ class ReadOptions(msgspec.Struct):
             f"partial result: {len(self.missing)} shards could not be read: {named}"
             + (f" and {more} more" if more > 0 else "")
             + f" ({reason})"
-            + (f"; {self.warning}" if self.warning else "")
         )

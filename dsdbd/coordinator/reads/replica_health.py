@@ -1,7 +1,7 @@
 """Chooses the replica of a shard that answers a read, so that no answer misses points that another replica has.
 
 A replica may be behind after a start, an absence or damage, while it is being taken over, and when a coordinator has
-crashed. Other replicas are asked first then; where there is none, a read waits until the replica has caught up.
+crashed. Such a replica refuses a read until the coordinator has had it repaired (``scatter_gather``).
 """
 
 from __future__ import annotations
@@ -54,15 +54,13 @@ class ReplicaHealth:
         )
 
     def is_read_locally(self, place: ShardPlace) -> bool:
-        """Whether this node is the owner to ask first. Any thread may call it."""
+        """Whether this node has a replica that can be read without delay. Any thread may call it."""
         own, shard = self._node.data_id, place.shard
-        if own is None or own not in shard.owners or self._takeovers.is_pending(shard.id):
+        if own is None or own not in shard.owners:
             return False
         if len(shard.owners) > 1 and self._repair.crashed_coordinators.may_miss_writes(shard.id):
             return False
-        if self.is_clean_locally(place):
-            return True
-        return self.preferred_owner(place, shard.owners) == own and not self._repair.awaits_comparison(shard.id)
+        return self.is_clean_locally(place)
 
     def are_read_locally(self, places: Iterable[ShardPlace], *, are_only_here: bool = False) -> bool:
         """As ``is_read_locally`` for all of these shards; ``are_only_here``: this node is the only owner of each."""
@@ -77,18 +75,17 @@ class ReplicaHealth:
         return len(place.shard.owners) == 1 or self._repair.is_clean(place.shard.id)
 
     async def wait_until_caught_up(self, places: Sequence[ShardPlace], *, refuse_behind: bool = False) -> None:
-        """Wait until the replicas of this node hold all points that other owners confirmed without it.
+        """Wait for the writes of crashed coordinators and of previous owners. Raises ShardUnavailable.
 
-        That may have happened while this node was down, before it was an owner, or for a coordinator that crashed.
-        ``refuse_behind``: raise CopyBehind instead of waiting, because the coordinator can ask other owners. Raises
-        ShardUnavailable.
+        ``refuse_behind``: raise CopyBehind if a replica may be missing points that other owners have.
         """
         node, repair = self._node, self._repair
         shared = [place.shard.id for place in places if len(place.shard.owners) > 1]
-        if refuse_behind and not all(map(repair.is_clean, shared)):
-            raise CopyBehind(f"data node {node.data_id} is still comparing its copies with those of other owners")
-        await repair.wait_until_clean(shared)
         await repair.crashed_coordinators.wait_for(places)
+        if refuse_behind and any(
+            not repair.is_clean(one) or repair.crashed_coordinators.may_miss_writes(one) for one in shared
+        ):
+            raise CopyBehind(f"data node {node.data_id} is still comparing its replicas with those of other owners")
         await self._takeovers.wait_for(places, node.config.cluster.shard_mapper_timeout_s / 2)
 
     def _is_clean(self, owner: int, place: ShardPlace) -> bool:

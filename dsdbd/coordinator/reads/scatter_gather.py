@@ -2,6 +2,9 @@
 
 An owner that fails is replaced by the next one at once, for its shards alone. When a shard has no owner left the query
 fails and names it, or leaves it out and says so where the client allows that.
+
+An owner whose replica may be missing points refuses the read. If all reachable owners refuse, one of them first fetches
+the requested range from a majority, as in a quorum read. If there is no majority, the result has a warning.
 """
 
 from __future__ import annotations
@@ -9,22 +12,32 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
 from dsdbd import query
 from dsdbd.cluster.rpc.message_codec import encode
-from dsdbd.coordinator.reads.read_options import ReadLevel
-from dsdbd.errors import CopyBehind, NotFound, NotOwner, Overloaded, RequestError, ShardUnavailable, Unavailable
+from dsdbd.coordinator.reads.read_options import ReadLevel, ReadRange
+from dsdbd.errors import (
+    CopyBehind,
+    DSDBError,
+    NotFound,
+    NotOwner,
+    Overloaded,
+    RequestError,
+    ShardUnavailable,
+    Unavailable,
+)
 from dsdbd.meta.state import lookups
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable, Sequence
+    from collections.abc import Awaitable, Iterable, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.reads.cancellation import Cancellation
+    from dsdbd.coordinator.reads.read_options import ReadOptions
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.query import OwnerAnswer, SelectPlan
@@ -88,13 +101,22 @@ class ShardsRequest(msgspec.Struct, frozen=True):
 Answers = list["OwnerAnswer"]
 
 
+class LocalRead(Protocol):
+    """Reads shards of this node."""
+
+    def __call__(
+        self, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation, *, refuse_behind: bool
+    ) -> Awaitable[OwnerAnswer]:
+        """``refuse_behind``: raise CopyBehind if a replica may be missing points."""
+
+
 class _Failures(msgspec.Struct):
     """The owners that failed for one read.
 
     ``tried``: owners that failed, by shard. ``reasons``: why the last one did, by shard. ``corrected``: (owner, shard
     id) of requests that were refused because another shard in them has moved; the shards that did not move are asked
-    for again. ``behind``: (owner, shard id) of replicas that may miss points; they are asked again when no other owner
-    answers.
+    for again. ``behind``: (owner, shard id) of replicas that may miss points; they are repaired and asked again if
+    no other owner responds.
     """
 
     tried: dict[int, set[int]] = msgspec.field(default_factory=dict)
@@ -103,14 +125,6 @@ class _Failures(msgspec.Struct):
     behind: set[tuple[int, int]] = msgspec.field(default_factory=set)
     overloaded: set[int] = msgspec.field(default_factory=set)
     """The shards of which an owner was reachable but had no capacity."""
-
-    def has_others(self, owner: int, place: ShardPlace) -> bool:
-        """Whether another owner of the shard can still be asked."""
-        shard_id, tried = place.shard.id, self.tried.get(place.shard.id, ())
-        return (owner, shard_id) not in self.behind and any(
-            other != owner and other not in tried and (other, shard_id) not in self.behind
-            for other in place.shard.owners
-        )
 
     def note(self, owner: int, places: Iterable[ShardPlace], error: Unavailable) -> None:
         """Note that an owner failed for these shards."""
@@ -135,7 +149,7 @@ class ScatterGather:
         node: LocalNode,
         health: ReplicaHealth,
         read_repair: ReadRepair,
-        read_locally: Callable[[ShardsRequest, Sequence[ShardPlace], Cancellation], Awaitable[OwnerAnswer]],
+        read_locally: LocalRead,
     ) -> None:
         self._node = node
         self._health = health
@@ -187,8 +201,8 @@ class ScatterGather:
     ) -> Answers:
         """The answer of one owner, or those of the next ones when it fails."""
         try:
-            refuse_behind = all(failures.has_others(owner, place) for place in places)
-            answer = self._ask(owner, part, places, cancelled, refuse_behind=refuse_behind)
+            is_behind = any((owner, place.shard.id) in failures.behind for place in places)
+            answer = self._ask(owner, part, places, cancelled, is_behind=is_behind)
             return [await cancelled.observed(owner, part.request.kind, places, answer)]
         except Unavailable as error:
             failures.note(owner, places, error)
@@ -252,19 +266,39 @@ class ScatterGather:
         places: Sequence[ShardPlace],
         cancelled: Cancellation,
         *,
+        is_behind: bool,
+    ) -> OwnerAnswer:
+        """Read shards of one owner, after a repair if it needs one. ``is_behind``: the owner has refused before."""
+        options = cancelled.options
+        shared = [place for place in places if len(place.shard.owners) > 1]
+        if options.level is not ReadLevel.ONE:
+            await self._repair(owner, part, shared, options)
+            return await self._read(owner, part, places, cancelled, refuse_behind=False)
+        if not is_behind:
+            return await self._read(owner, part, places, cancelled, refuse_behind=bool(shared))
+        problem = ""
+        try:
+            await self._repair(owner, part, shared, options)
+        except NotOwner:
+            raise
+        except DSDBError as error:
+            problem = error.message
+        answer = await self._read(owner, part, places, cancelled, refuse_behind=False)
+        options.unverified = options.unverified or problem
+        return answer
+
+    async def _read(
+        self,
+        owner: int,
+        part: ShardsRequest,
+        places: Sequence[ShardPlace],
+        cancelled: Cancellation,
+        *,
         refuse_behind: bool,
     ) -> OwnerAnswer:
-        """Read shards of one owner, this node or another.
-
-        ``refuse_behind``: an owner whose replica may miss points refuses, because other owners can be asked.
-        """
-        node = self._node
-        await self._complete_for_quorum(owner, part, places, cancelled)
-        refuse_behind = refuse_behind and cancelled.options.level is ReadLevel.ONE
-        if owner == node.data_id:
-            if refuse_behind and not all(map(self._health.is_clean_locally, places)):
-                raise CopyBehind("this node's copy may lack something")
-            return await self._read_locally(part, places, cancelled)
+        """Read shards of this node or another. ``refuse_behind``: raise CopyBehind if points may be missing."""
+        if owner == self._node.data_id:
+            return await self._read_locally(part, places, cancelled, refuse_behind=refuse_behind)
         argument = part.request.argument if part.plan is None else query.encode_plan(part.plan.for_owners())
         shards = [place.shard.id for place in places]
         request = msgspec.structs.replace(part.request, shards=shards, argument=argument)
@@ -290,23 +324,18 @@ class ScatterGather:
                 f"{peer.tcp_addr} runs DSDB 0.1.0, which cannot serve SQL or deletes by value; upgrade it first"
             ) from error
 
-    async def _complete_for_quorum(
-        self, owner: int, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation
+    async def _repair(
+        self, owner: int, part: ShardsRequest, places: Sequence[ShardPlace], options: ReadOptions
     ) -> None:
-        """Let the owner take in the rows of as many owners as the level says, once for each statement."""
-        options, names = cancelled.options, part.measurements()
-        incomplete = [
-            place
-            for place in places
-            if len(place.shard.owners) > 1 and options.needs_completion(owner, place.shard.id, names)
-        ]
+        """Make an owner fetch the requested rows from a majority, or from all owners, once for each statement."""
+        wanted = ReadRange(part.measurements(), part.min_ns, part.max_ns)
+        incomplete = [place for place in places if options.needs_repair(owner, place.shard.id, wanted)]
         if not incomplete:
             return
         if options.level is ReadLevel.ALL:
             await self._read_repair.repair_from_all(owner, incomplete)
-            names = None
+            wanted = ReadRange()
         else:
-            await self._read_repair.repair_from_majority(
-                owner, incomplete, None if names is None else sorted(names), part.min_ns, part.max_ns
-            )
-        options.note_completed(owner, [place.shard.id for place in incomplete], names)
+            names = None if wanted.measurements is None else sorted(wanted.measurements)
+            await self._read_repair.repair_from_majority(owner, incomplete, names, part.min_ns, part.max_ns)
+        options.note_repaired(owner, [place.shard.id for place in incomplete], wanted)

@@ -177,8 +177,7 @@ class SelectExecutor:
     async def serve(self, body: bytes, cancelled: Cancellation, *, refuse_behind: bool = False) -> bytes:
         """Answer another coordinator's request for shards that this node owns.
 
-        ``refuse_behind``: raise CopyBehind where a replica may miss points, because the coordinator can ask other
-        owners.
+        ``refuse_behind``: raise CopyBehind if a replica may be missing points.
         """
         request = decode_request(body, ReadRequest)
         await reach_index(self._node, request.metadata_index, self._node.config.cluster.shard_mapper_timeout_s / 2)
@@ -230,9 +229,9 @@ class SelectExecutor:
         return self._scatter.choose_owners(shards_between(self._node.metadata.state, database, policy, min_ns, max_ns))
 
     async def _read_locally(
-        self, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation
+        self, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation, *, refuse_behind: bool
     ) -> OwnerAnswer:
-        await self._health.wait_until_caught_up(places)
+        await self._health.wait_until_caught_up(places, refuse_behind=refuse_behind)
         return await self.work(self._executor.run, part.request, tuple(places), cancelled, part.plan)
 
 

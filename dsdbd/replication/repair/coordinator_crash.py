@@ -153,16 +153,12 @@ class CrashedCoordinators:
         self._recent_writes.note_write(shard_id, self._now_s())
 
     def may_miss_writes(self, shard_id: int) -> bool:
-        """Whether a read of this node's replica has to wait. Any thread may call it."""
-        checks = tuple(self._checks)
-        if not checks:
-            return False
-        now_s = self._now_s()
-        return any(one.until_s > now_s and one.waits_for(shard_id) is not None for one in checks)
+        """Whether this node's replica may still miss writes of a crashed coordinator. Any thread may call it."""
+        return any(one.waits_for(shard_id) is not None for one in tuple(self._checks))
 
     def is_checking(self) -> bool:
-        """Whether a read of some shard may have to wait."""
-        return bool(self._checks) and any(one.until_s > self._now_s() for one in self._checks)
+        """Whether any replica may still miss writes of a crashed coordinator."""
+        return bool(self._checks)
 
     async def wait_for(self, places: Iterable[ShardPlace]) -> None:
         """Wait, for a bounded time, until this node has pulled the unfinished writes of crashed coordinators."""

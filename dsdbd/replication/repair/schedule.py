@@ -224,19 +224,6 @@ class RepairSchedule:
         complete = sum(state.complete for state in states if state is not None)
         return complete >= peers_for_majority((0, *others))
 
-    def awaits_comparison(self, shard: int, away: Collection[int]) -> bool:
-        """Whether a comparison will soon tell what this node's replica misses. Any thread may call it.
-
-        A comparison with an owner in ``away``, or one that failed before, does not count.
-        """
-        if not self._begun:
-            return True
-        states = [(node, self._states.get((shard, node))) for node in self._others.get(shard, ())]
-        return any(
-            state is not None and not state.complete and not state.failures and node not in away
-            for node, state in states
-        )
-
     def all_clean(self) -> bool:
         """Whether the replicas of all shards of this node are clean."""
         return all(map(self.is_clean, self._others))

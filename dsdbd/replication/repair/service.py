@@ -55,11 +55,6 @@ _TIMEOUT_S = 10.0
 _LEAST_PAUSE_S = 0.05
 _LONGEST_PAUSE_S = 1.0
 _BARRIER_TIMEOUT_S = 5.0
-_READ_WAIT_S = 2.0
-"""How long a read waits for a comparison that is about to end; another owner is asked first."""
-_NO_WAIT_S = 30.0
-"""How long no read waits after one waited in vain."""
-_POLL_S = 0.01
 
 
 class _Comparison(NamedTuple):
@@ -108,7 +103,6 @@ class AntiEntropy:
         self._may_forget_tombstones = False
         self._with_incoming: frozenset[int] = frozenset()
         self._all_clean = False
-        self._waited_in_vain_s = float("-inf")
         self._seen_places: dict[int, ShardPlace] | None = None
         self.counters = dict.fromkeys(
             ("compared", "different", "rows", "bytes", "deletions", "failed", "completed", "unequal"), 0
@@ -145,24 +139,6 @@ class AntiEntropy:
         if not self._enabled:
             return True
         return self._all_clean and not self._detector.may_have_missed_writes() and not self._takeovers.overdue()
-
-    def awaits_comparison(self, shard_id: int) -> bool:
-        """Whether a comparison will soon tell what this node's replica misses. Any thread may call it."""
-        if self.is_clean(shard_id) or self._now_s() < self._waited_in_vain_s + _NO_WAIT_S:
-            return False
-        return self._detector.may_have_missed_writes() or self._schedule.awaits_comparison(
-            shard_id, self._detector.down()
-        )
-
-    async def wait_until_clean(self, shards: Sequence[int]) -> None:
-        """Wait, for two seconds at most, until these replicas hold what the reachable owners do."""
-        deadline_s = self._now_s() + _READ_WAIT_S
-        while any(map(self.awaits_comparison, shards)):
-            if self._now_s() > deadline_s:
-                log.info("read stops waiting for replica comparison", shards=shards[:10])
-                self._waited_in_vain_s = self._now_s()
-                return
-            await asyncio.sleep(_POLL_S)
 
     def settled_tombstone_version(self, shard_id: int) -> int:
         """The version up to which every owner is known to have this replica's tombstones. Any thread may call it.

@@ -32,7 +32,7 @@ class Conversation:
     def __init__(self, worker: WorkerProcess, lookup: TableLookup, reads: Reads) -> None:
         self._worker = worker
         self._lookup = lookup
-        self._reads = reads
+        self.reads = reads
         self._scans: dict[int, Generator[protocol.Frame, None, None]] = {}
         self._failure = DSDBError(_INTERNAL_ERROR)
         self.is_complete = False
@@ -65,7 +65,7 @@ class Conversation:
 
     def cancel(self) -> None:
         """Interrupt the read that a thread may be waiting for. Call it on the event loop."""
-        self._reads.cancel()
+        self.reads.cancel()
 
     def close(self) -> None:
         """Stop the scans that the statement has not read to the end."""
@@ -83,16 +83,16 @@ class Conversation:
             case protocol.ContinueScan(scan):
                 return self._next_chunk(scan, self._scans.pop(scan))
             case protocol.ReadAggregates(plan):
-                partial = self._reads.aggregate(decode_plan(plan))
+                partial = self.reads.aggregate(decode_plan(plan))
                 return protocol.Aggregates(), b"" if partial is None else encode_partial(partial)
         raise ValueError(f"unexpected {type(request).__name__} message from an SQL worker")
 
     def _open_scan(self, plan: SelectPlan) -> Generator[protocol.Frame, None, None]:
         """Start a scan. Many can be open: DuckDB interleaves the branches of UNION ALL and abandons scans at LIMIT."""
         if len(self._scans) < _MAX_FAST_SCANS:
-            return _chunks(self._reads.read(plan), protocol.CHUNK_BYTES)
+            return _chunks(self.reads.read(plan), protocol.CHUNK_BYTES)
         if len(self._scans) < MAX_SQL_OPEN_SCANS:
-            return _chunks(self._reads.read_in_small_slices(plan), _SMALL_CHUNK_BYTES)
+            return _chunks(self.reads.read_in_small_slices(plan), _SMALL_CHUNK_BYTES)
         raise SqlError(
             f"the statement exceeds the limit of {MAX_SQL_OPEN_SCANS} unfinished scans; split it", "Too Large"
         )

@@ -68,6 +68,10 @@ class Execution:
         self._paused_since_s = self._loop.time()
         return frame
 
+    def warning(self) -> str:
+        """Return the warning about the replicas that were read so far; usually empty."""
+        return self._conversation.reads.warning()
+
     async def next_payload(self) -> Any:
         """Return the next rows as an Arrow IPC stream, or None after the last rows. Raises DSDBError."""
         self._paused_since_s = None

@@ -8,6 +8,7 @@ import weakref
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from dsdbd.coordinator.reads.cancellation import Cancellation
+from dsdbd.coordinator.reads.read_options import ReadOptions
 from dsdbd.errors import Forbidden
 from dsdbd.query import QueryCancelled
 
@@ -31,8 +32,13 @@ class Reads:
         self._lock = threading.Lock()
         self._is_cancelled = False
         self._shards = shards
+        self._options = ReadOptions()
         self._loop = asyncio.get_running_loop()
         self._extents: dict[tuple[str, str, str], Sequence[Extent]] = {}
+
+    def warning(self) -> str:
+        """Return a warning if a replica that was read may be missing points; otherwise an empty string."""
+        return self._options.message()
 
     def cancel(self) -> None:
         """Stop all current and future reads. Call it on the event loop."""
@@ -46,7 +52,7 @@ class Reads:
         with self._lock:
             if self._is_cancelled:
                 raise QueryCancelled("query interrupted")
-            self._cancellations.add(cancellation := Cancellation())
+            self._cancellations.add(cancellation := Cancellation(self._options))
         return cancellation
 
     def wait(self, work: Coroutine[Any, Any, _Result]) -> _Result:

@@ -4,27 +4,23 @@ from __future__ import annotations
 
 import pytest
 
-from dsdbd.coordinator.reads.read_options import ReadLevel, ReadOptions, parse_read_level
+from dsdbd.coordinator.reads.read_options import ReadLevel, ReadOptions, ReadRange, parse_read_level
 from dsdbd.errors import RequestError
 
 
-def test_an_owner_is_completed_once_for_each_measurement() -> None:
+def test_an_owner_is_repaired_once_for_each_range() -> None:
     options = ReadOptions(ReadLevel.QUORUM)
-    assert options.needs_completion(1, 5, frozenset({"a"}))
-    options.note_completed(1, [5], frozenset({"a", "b"}))
-    assert not options.needs_completion(1, 5, frozenset({"a"}))
-    assert options.needs_completion(1, 5, frozenset({"a", "c"}))
-    assert options.needs_completion(1, 5, None)
-    assert options.needs_completion(2, 5, frozenset({"a"}))
-    assert options.needs_completion(1, 6, frozenset({"a"}))
-    options.note_completed(1, [5], None)
-    assert not options.needs_completion(1, 5, frozenset({"z"}))
-    assert not options.needs_completion(1, 5, None)
-    options.note_completed(1, [5], frozenset({"z"}))
-    assert not options.needs_completion(1, 5, None)
+    wanted = ReadRange(frozenset("a"), 10, 20)
+    assert options.needs_repair(1, 5, wanted)
+    options.note_repaired(1, [5], ReadRange(frozenset("ab"), 10, 20))
+    assert not options.needs_repair(1, 5, wanted)
+    for change in ({"measurements": frozenset("ac")}, {"measurements": None}, {"min_ns": 9}, {"max_ns": 21}):
+        assert options.needs_repair(1, 5, wanted._replace(**change))
+    assert options.needs_repair(2, 5, wanted) and options.needs_repair(1, 6, wanted)
+    options.note_repaired(1, [5], ReadRange())
+    assert not options.needs_repair(1, 5, ReadRange(frozenset("z"))) and not options.needs_repair(1, 5, ReadRange())
     options.begin_statement()
-    assert options.needs_completion(1, 5, frozenset({"a"}))
-    assert not ReadOptions().needs_completion(1, 5, None)
+    assert options.needs_repair(1, 5, wanted)
 
 
 def test_missing_shards_are_named_before_the_answer_begins() -> None:

@@ -195,7 +195,7 @@ def test_a_read_waits_for_a_bounded_time_and_a_crash_is_checked_once(tmp_path: P
         for _ in range(5):
             gone._on_lost(4, 1.4)
         await gone.wait_for(places(node, 7))
-        assert not gone.may_miss_writes(7)
+        assert gone.may_miss_writes(7)
         assert gone.counters == {"nodes": 1, "shards": 0}, "it goes on without the read"
         owners.go.set()
         while gone._checks:
