@@ -228,6 +228,8 @@ class OwnVote:
             loop.call_soon_threadsafe(node.fail, error)
 
         def refused(peer: str, sentence: str) -> None:
+            if node.peers.current(peer) != peer:
+                return  # the peer has a new address, and its vote is about to follow
             log.warning("peer refused", peer=peer, reason=sentence)
             loop.call_soon_threadsafe(node.refused_peers.note, peer, sentence)
 

@@ -102,6 +102,7 @@ class Member:
         timings: RaftTimings | None = None,
         machine: MapMachine | None = None,
         listen: str | None = None,
+        locate: Callable[[str], str] = lambda address: address,
     ) -> None:
         self.address = address
         self.listen = listen or address
@@ -118,6 +119,7 @@ class Member:
             security=LinkSecurity(secret),
             cluster_id=cluster_id,
             timings=timings,
+            locate=locate,
             on_fatal=self.fatal.append,
             on_change=self.changes.append,
             on_refused=lambda peer, sentence: self.refused.append((peer, sentence)),

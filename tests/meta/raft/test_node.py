@@ -363,3 +363,18 @@ def test_addresses_are_checked_before_anything_starts(address, tmp_path):
     with pytest.raises(ValueError, match="lease"):
         RaftNode(self_address="a:1", bootstrap=["a:1"], timings=RaftTimings(leader_lease_s=2), **options)
     assert list(tmp_path.iterdir()) == []
+
+
+def test_a_node_does_not_dial_its_previous_address(tmp_path):
+    async def body() -> None:
+        address, previous, foreign = (free_address(f"127.0.0.{number}") for number in (3, 2, 1))
+        other = await Member(foreign, tmp_path / "other", [foreign], cluster_id="f" * 32).start()
+        voters = [address, previous, foreign]
+        moved = Member(address, tmp_path / "moved", voters, locate=lambda one: address if one == previous else one)
+        await moved.start()
+        await eventually(lambda: moved.refused and other.refused)
+        await moved.stop()
+        await other.stop()
+        assert {peer for peer, _ in moved.refused} == {foreign}
+
+    run(body)

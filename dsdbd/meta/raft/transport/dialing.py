@@ -58,8 +58,10 @@ class DialLoop:
         self._timer = loop.call_later(RETRY_S, self._turn)
         self._connections.keep_alive(monotonic_s(), KEEP_ALIVE_S, self._dead_after_s)
         wanted = self._connections.transport.wanted()
+        own = self._locate(self._connections.identity().address)
         for address in wanted:
-            if address not in self._attempts:
+            # Until this node has caught up, its list of voters can contain its previous address.
+            if address not in self._attempts and self._locate(address) != own:
                 self._attempts[address] = loop.create_task(self._dial(address))
 
     async def _dial(self, address: str) -> None:
