@@ -41,9 +41,11 @@ def replacing(path: Path, *, mode: int = 0o640) -> Iterator[Path]:
             os.close(fd)
         # The rename is atomic; the directory fsync after it makes it survive a power cut.
         temporary.rename(path)
-    except BaseException:
+    except BaseException as error:
         with contextlib.suppress(OSError):
             temporary.unlink(missing_ok=True)
+        if isinstance(error, OSError) and error.errno and error.filename is None:
+            error.filename = str(path)  # the errors of write and fsync do not name a file
         raise
     fsync_dir(path.parent)
 

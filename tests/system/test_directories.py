@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from dsdbd.errors import ConfigError, StartError, StorageCorrupt
+from dsdbd.errors import ConfigError, StartError, StorageCorrupt, StorageFull
 from dsdbd.system.directories import refusal, refuse_unmounted
+from dsdbd.system.durable_files import TEMPORARY_SUFFIX, write_atomic
 
 
 def test_a_node_does_not_start_on_an_unmounted_disk(tmp_path: Path) -> None:
@@ -50,3 +51,12 @@ def test_an_inaccessible_file_is_not_reported_as_corrupt(tmp_path: Path, number:
     error = ConfigError("cannot read the certificate")
     error.__cause__ = OSError(number, "text", "/etc/other")
     assert refusal(error, [tmp_path]) is None
+
+
+@pytest.mark.skipif(not Path("/dev/full").exists(), reason="there is no /dev/full")
+def test_a_full_disk_during_a_write_is_reported_with_the_file(tmp_path: Path) -> None:
+    (tmp_path / f"node.json{TEMPORARY_SUFFIX}").symlink_to("/dev/full")
+    with pytest.raises(OSError, match="No space") as raised:
+        write_atomic(tmp_path / "node.json", b"{}")
+    error = refusal(raised.value, [tmp_path])
+    assert isinstance(error, StorageFull) and "node.json" in error.message
