@@ -107,16 +107,23 @@ class DigestServer:
         self._takeovers = takeovers
         self._background = ThreadPoolExecutor(1, thread_name_prefix="dsdb-repair")
         self._foreground = ThreadPoolExecutor(2, thread_name_prefix="dsdb-repair")
+        self._is_closed = False
         self._cached: dict[int, _CachedTotals] = {}
         self._adding_up: defaultdict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
         """By shard: comparisons with several nodes at a time want the same totals."""
 
     def run(self, function: Callable[_Args, _Result], *args: _Args.args, **kwargs: _Args.kwargs) -> Future[_Result]:
-        """Run a function in a thread of those for work that is waited for."""
-        return asyncio.get_running_loop().run_in_executor(self._foreground, partial(function, *args, **kwargs))
+        """Run a function in a foreground thread. Raises ShardUnavailable after ``close``."""
+        return self._submit(self._foreground, partial(function, *args, **kwargs))
+
+    def _submit(self, threads: ThreadPoolExecutor, work: Callable[[], _Result]) -> Future[_Result]:
+        if self._is_closed:
+            raise ShardUnavailable(f"data node {self._node.data_id} is shutting down")
+        return asyncio.get_running_loop().run_in_executor(threads, work)
 
     def close(self) -> None:
         """Start no more work; functions that run already end by themselves."""
+        self._is_closed = True
         self._background.shutdown(wait=False, cancel_futures=True)
         self._foreground.shutdown(wait=False, cancel_futures=True)
 
@@ -136,7 +143,7 @@ class DigestServer:
             return ReplicaContent({}, ())
         threads = self._background if background else self._foreground
         try:
-            return await asyncio.get_running_loop().run_in_executor(threads, _content, replica, part)
+            return await self._submit(threads, partial(_content, replica, part))
         except (OSError, CorruptData) as error:
             raise ShardUnavailable(f"shard {place.shard.id} of this node cannot be read: {error}") from error
 
@@ -245,7 +252,8 @@ class DigestServer:
             # The files are released when the reader stops, but not before the thread is done with them.
             if making is not None:
                 await asyncio.wait({making})
-            await self.run(_close, rows)
+            if not self._is_closed:
+                await self.run(_close, rows)
         yield bytes([FRAME_END])
 
     async def _place(self, shard_id: int, metadata_index: int) -> ShardPlace:

@@ -6,8 +6,10 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import numpy as np
+import pytest
 from msgspec.structs import replace
 
+from dsdbd.errors import ShardUnavailable
 from dsdbd.meta.state import Shard
 from dsdbd.model.columns import Batch
 from dsdbd.storage import ShardKey
@@ -48,6 +50,8 @@ def test_only_changes_below_the_bound_are_added_up_again(tmp_path: Path) -> None
             assert (await server.totals(place, 0)).total not in (late.total, pulled.total)
         finally:
             server.close()
+        with pytest.raises(ShardUnavailable, match="shutting down"):
+            await server.totals(place, 51)
 
     asyncio.run(scenario())
     store.close()
