@@ -56,6 +56,7 @@ def render(report: dict[str, Any], work: Path, took_s: float) -> str:
         total["lost"] += one["verdicts"]["lost"]["lost"]
         total["missing"] += one["verdicts"]["lost"]["missing"]
         total["hidden"] += one["verdicts"]["hidden"]["hidden"]
+        total["warned"] += one["verdicts"]["hidden"]["warned"]
         total["answers"] += one["verdicts"]["hidden"]["answers"]
         total["diverged"] += one["verdicts"]["diverged"]["different"]
         total["registers"] += one["verdicts"]["not linearizable"]["keys"]
@@ -68,6 +69,7 @@ def render(report: dict[str, Any], work: Path, took_s: float) -> str:
         f"points acknowledged at quorum or all: {acknowledged(report):,}",
         f"lost {total['lost']}, missing on a replica {total['missing']}, diverged {total['diverged']}",
         f"answers that missed acknowledged points {total['hidden']} of {total['answers']}",
+        f"results that missed acknowledged points and had a warning {total['warned']}",
         f"registers {total['registers']}, operations on them {total['operations']}",
         f"longest unavailability with a healthy majority: {worst_s:.1f} s",
         "replicas equal after the heal: " + ", ".join(_settled(one) for one in rounds),

@@ -161,16 +161,22 @@ def _difference(left: pa.Table | None, right: pa.Table | None) -> tuple[int, str
 
 
 def check_hidden(history: Iterable[dict[str, Any]]) -> Verdict:
-    """No answer without an error misses points that were acknowledged before the query, or has one twice."""
+    """No result without an error or a warning misses acknowledged points, and none has a point twice."""
     verdict = Verdict("hidden")
     answers = [one for one in history if one["kind"] == "count" and one["outcome"] == OK]
-    wrong = [one for one in answers if one["doubled"] or not one["expected"] <= one["found"] <= one["issued"]]
+    short = [one for one in answers if one["found"] < one["expected"]]
+    wrong = [one for one in short if not one.get("warned")]
+    wrong += [one for one in answers if (one["doubled"] or one["found"] > one["issued"]) and one not in wrong]
     verdict.problems = [
         f"node {one['node']} counted {one['found']} points of writer {one['writer']} at {one['begun']:.3f} by "
         f"{one['way']}, {one['doubled']} of them twice; {one['expected']} had been acknowledged, {one['issued']} sent"
         for one in wrong[: 3 * _FEW]
     ]
-    verdict.figures = {"answers": len(answers), "hidden": len(wrong)}
+    verdict.figures = {
+        "answers": len(answers),
+        "hidden": len(wrong),
+        "warned": sum(bool(one.get("warned")) for one in short),
+    }
     return verdict
 
 

@@ -66,7 +66,10 @@ def test_an_answer_that_misses_acknowledged_points_or_doubles_some_is_found() ->
     full = {"kind": "count", "node": 1, "writer": 2, "way": "SQL", "begun": 1.0, "outcome": "ok", "expected": 30}
     full |= {"issued": 40, "doubled": 0}
     history = [{**full, "found": 30}, {**full, "found": 33}, {**full, "outcome": "unknown", "found": 0}]
-    assert check_hidden(history).figures == {"answers": 2, "hidden": 0}
+    assert check_hidden(history).figures == {"answers": 2, "hidden": 0, "warned": 0}
+    warned = {**full, "found": 0, "warned": True}
+    assert check_hidden([warned]).figures == {"answers": 1, "hidden": 0, "warned": 1}
+    assert check_hidden([{**warned, "doubled": 1}]).problems
     verdict = check_hidden([*history, {**full, "found": 0}, {**full, "found": 41}, {**full, "found": 33, "doubled": 3}])
     assert verdict.figures["hidden"] == 3
     assert "node 1 counted 0 points of writer 2" in verdict.problems[0]

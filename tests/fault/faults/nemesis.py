@@ -145,8 +145,8 @@ class Nemesis:
             healed_s = time.monotonic()
             self._heal(fault, victims, links)
             self.count(fault.kind)
-        if fault.kind == "disk_full":
-            # A node that could not store its vote has ended, as documented.
+        if fault.kind == "disk_full" and not victims[0].wait_ready(READY_TIMEOUT_S):
+            # A node that could not store its vote exits, as documented. That can take a few seconds.
             self.revive()
         ready = [node.wait_ready(READY_TIMEOUT_S) for node in victims]
         ready_s = time.monotonic()

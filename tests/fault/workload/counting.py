@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from tests.fault.nodes.node import FaultNode
     from tests.fault.workload.load import Client
 
+STALE = "the result may be out of date"
 Count = Callable[["Client", "FaultNode", str, int], tuple[str, int, int]]
 """Returns the outcome, the number of points, and how many of them were there twice."""
 
@@ -50,9 +51,10 @@ def by_sql_rows(client: Client, node: FaultNode, database: str, writer: int) -> 
     return OK, len(values), len(values) - len(set(values))
 
 
-def by_postgresql(_client: Client, node: FaultNode, database: str, writer: int) -> tuple[str, int, int]:
+def by_postgresql(client: Client, node: FaultNode, database: str, writer: int) -> tuple[str, int, int]:
     """Count the rows that a client of PostgreSQL gets."""
     text = f"SELECT value FROM \"unique\" WHERE writer = 'w{writer}'"
+    notices: list[str] = []
     try:
         with psycopg.connect(
             host=node.host,
@@ -61,10 +63,12 @@ def by_postgresql(_client: Client, node: FaultNode, database: str, writer: int) 
             dbname=database,
             connect_timeout=4,
             options="-c statement_timeout=4s",
-        ) as client:
-            values = client.execute(text).fetchall()
+        ) as connection:
+            connection.add_notice_handler(lambda notice: notices.append(notice.message_primary or ""))
+            values = connection.execute(text).fetchall()
     except psycopg.Error:
         return UNKNOWN, 0, 0
+    client.is_warned = any(STALE in notice for notice in notices)
     return OK, len(values), len(values) - len(set(values))
 
 

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from tests.fault.nodes.node import HTTP_PORT, FaultNode
-from tests.fault.workload.counting import AT_QUORUM, WAYS, single
+from tests.fault.workload.counting import AT_QUORUM, STALE, WAYS, single
 from tests.fault.workload.history import OK, REFUSED, UNKNOWN, History
 from tests.fault.workload.points import doomed_lines, shared_lines, unique_lines
 
@@ -33,6 +33,8 @@ class Client:
         self._hosts: dict[int, str] = {}
         self._timeout_s = timeout_s
         self._open: dict[int, http.client.HTTPConnection] = {}
+        self.is_warned = False
+        """Whether the last response warned that its result may be out of date."""
 
     def request(self, number: int, method: str, path: str, body: bytes, **params: str) -> tuple[str, int, bytes]:
         """Send a request; returns outcome, status and body. Without an answer only a refused connection is certain."""
@@ -54,6 +56,7 @@ class Client:
         except (OSError, http.client.HTTPException) as error:
             connection.close()
             return UNKNOWN, 0, str(error).encode()
+        self.is_warned = STALE in answer.headers.get("X-DSDB-Warning", "") or STALE.encode() in content
         if answer.will_close:
             connection.close()
         else:
@@ -322,6 +325,7 @@ class Load:
                 node=node.number,
                 begun=round(begun_s, 4),
                 way=way,
+                warned=client.is_warned and way != AT_QUORUM,
                 writer=writer,
                 outcome=outcome,
                 expected=expected,
