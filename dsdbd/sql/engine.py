@@ -69,7 +69,7 @@ class SqlEngine:
         async def end() -> None:
             cleanup.close()
 
-        warning = "; ".join(filter(None, (execution.warning(), rows.warning)))
+        warning = "; ".join(filter(None, (execution.begin_result(), rows.warning)))
         return SqlAnswer(schema, _batches(first_batches, execution), end, warning)
 
     async def describe(self, text: str, session: SqlSession) -> Description:

@@ -64,6 +64,8 @@ class ReadOptions(msgspec.Struct):
     level: ReadLevel = ReadLevel.ONE
     allows_partial: bool = False
     """Whether shards that no owner can read may be left out."""
+    accepts_stale: bool = False
+    """Whether a replica may be read without a repair that is slow. The caller reports ``message``, or does not care."""
     missing: dict[int, str] = msgspec.field(default_factory=dict)
     """Shards that were left out, with the reason."""
     answer_begun: bool = False
@@ -87,6 +89,10 @@ class ReadOptions(msgspec.Struct):
         """Whether the answer may leave out this shard."""
         return self.allows_partial and (not self.answer_begun or shard_id in self.missing)
 
+    def may_skip_repair(self) -> bool:
+        """Return whether a slow repair may be skipped: the client has received the warning, or still can."""
+        return self.accepts_stale and (not self.answer_begun or bool(self.unverified))
+
     def quorum_text(self, owners: int) -> str:
         """Begin of the error for a shard of so many owners, which says how many of them the request needs."""
         if self.level is not ReadLevel.QUORUM or owners < 2:
@@ -106,7 +112,7 @@ class ReadOptions(msgspec.Struct):
         """Return the warning about missing shards, stale replicas and omitted values; empty if there is none."""
         stale = self.unverified and (
             "the result may be out of date, because a replica that may have missed writes could not be compared with "
-            f"a majority of the owners; check the nodes with `dsdb status` ({self.unverified})"
+            f"a majority of the owners ({self.unverified}); retry, or check the nodes with `dsdb status`"
         )
         return "; ".join(filter(None, (self._missing_text(), stale, self.warning)))
 

@@ -81,10 +81,11 @@ class ReplicaHealth:
         """
         node, repair = self._node, self._repair
         shared = [place.shard.id for place in places if len(place.shard.owners) > 1]
-        await repair.crashed_coordinators.wait_for(places)
-        if refuse_behind and any(
-            not repair.is_clean(one) or repair.crashed_coordinators.may_miss_writes(one) for one in shared
-        ):
+        is_behind = refuse_behind and not all(map(repair.is_clean, shared))
+        if not is_behind:
+            await repair.crashed_coordinators.wait_for(places)
+            is_behind = refuse_behind and any(map(repair.crashed_coordinators.may_miss_writes, shared))
+        if is_behind:
             raise CopyBehind(f"data node {node.data_id} is still comparing its replicas with those of other owners")
         await self._takeovers.wait_for(places, node.config.cluster.shard_mapper_timeout_s / 2)
 

@@ -4,7 +4,7 @@ An owner that fails is replaced by the next one at once, for its shards alone. W
 fails and names it, or leaves it out and says so where the client allows that.
 
 An owner whose replica may be missing points refuses the read. If all reachable owners refuse, one of them first fetches
-the requested range from a majority, as in a quorum read. If there is no majority, the result has a warning.
+the requested range from a majority, as in a quorum read. If that fails or is slow, the result has a warning.
 """
 
 from __future__ import annotations
@@ -71,6 +71,10 @@ _UNKNOWN_KIND = "unknown kind of read request"
 """The error that 0.1.0 returns for ``rows``, and 0.1.0 and 0.2.0 for ``aggregates``."""
 _REFRESH_TIMEOUT_S = 2.0
 """How long to wait for newer metadata after a node answered that it does not own a shard any more."""
+_REPAIR_TIMEOUT_S = 2.0
+_SKIP_REPAIRS_S = 30.0
+"""After a timeout, queries skip the repair for this long, so that they do not add to the load of a busy cluster."""
+_SLOW_REPAIR = "the comparison takes too long"
 _MOST_CORRECTIONS = 5
 """How often an owner is asked again for a shard because another one of the same request had moved: many may move one
 after another."""
@@ -155,6 +159,7 @@ class ScatterGather:
         self._health = health
         self._read_repair = read_repair
         self._read_locally = read_locally
+        self._skip_repairs_until_s = float("-inf")
 
     async def gather(self, part: ShardsRequest, cancelled: Cancellation) -> Answers:
         """The answers for all shards of a request: one read of this node's shards, one request to each other owner.
@@ -276,13 +281,7 @@ class ScatterGather:
             return await self._read(owner, part, places, cancelled, refuse_behind=False)
         if not is_behind:
             return await self._read(owner, part, places, cancelled, refuse_behind=bool(shared))
-        problem = ""
-        try:
-            await self._repair(owner, part, shared, options)
-        except NotOwner:
-            raise
-        except DSDBError as error:
-            problem = error.message
+        problem = await self._try_repair(owner, part, shared, options)
         answer = await self._read(owner, part, places, cancelled, refuse_behind=False)
         options.unverified = options.unverified or problem
         return answer
@@ -323,6 +322,25 @@ class ScatterGather:
             raise ShardUnavailable(
                 f"{peer.tcp_addr} runs DSDB 0.1.0, which cannot serve SQL or deletes by value; upgrade it first"
             ) from error
+
+    async def _try_repair(
+        self, owner: int, part: ShardsRequest, places: Sequence[ShardPlace], options: ReadOptions
+    ) -> str:
+        """Repair replicas for a read that does not require a majority; return the reason if that fails."""
+        clock, is_limited = self._node.clock, options.may_skip_repair()
+        if is_limited and clock.monotonic_s() < self._skip_repairs_until_s:
+            return _SLOW_REPAIR
+        try:
+            async with asyncio.timeout(_REPAIR_TIMEOUT_S if is_limited else None):
+                await self._repair(owner, part, places, options)
+        except TimeoutError:
+            self._skip_repairs_until_s = clock.monotonic_s() + _SKIP_REPAIRS_S
+            return _SLOW_REPAIR
+        except NotOwner:
+            raise
+        except DSDBError as error:
+            return error.message
+        return ""
 
     async def _repair(
         self, owner: int, part: ShardsRequest, places: Sequence[ShardPlace], options: ReadOptions

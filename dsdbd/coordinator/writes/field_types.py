@@ -17,6 +17,7 @@ from msgspec import structs
 
 from dsdbd import limits
 from dsdbd.coordinator.reads.cancellation import Cancellation
+from dsdbd.coordinator.reads.read_options import ReadOptions
 from dsdbd.coordinator.writes.offload import run_or_offload
 from dsdbd.coordinator.writes.shard_mapper import group_positions, have_first_types
 from dsdbd.errors import NotFound, Unavailable
@@ -204,7 +205,7 @@ class FieldTypes:
             # One request covers all measurements, because each request goes to every shard of the group.
             owner = lookups.database(state, database)
             places = tuple(lookups.ShardPlace(owner, policy, group, shard) for shard in group.shards)
-            found = await self._reader.shard_schemas(places, unknown, Cancellation())
+            found = await self._reader.shard_schemas(places, unknown, Cancellation(ReadOptions(accepts_stale=True)))
         except (Unavailable, NotFound):
             # Values of two types are no harm: both are stored and answered.
             return types | {name: {} for name in unknown}

@@ -68,9 +68,9 @@ class Execution:
         self._paused_since_s = self._loop.time()
         return frame
 
-    def warning(self) -> str:
-        """Return the warning about the replicas that were read so far; usually empty."""
-        return self._conversation.reads.warning()
+    def begin_result(self) -> str:
+        """Return the warning that precedes the first rows; see ``Reads.begin_result``."""
+        return self._conversation.reads.begin_result()
 
     async def next_payload(self) -> Any:
         """Return the next rows as an Arrow IPC stream, or None after the last rows. Raises DSDBError."""

@@ -32,12 +32,13 @@ class Reads:
         self._lock = threading.Lock()
         self._is_cancelled = False
         self._shards = shards
-        self._options = ReadOptions()
+        self._options = ReadOptions(accepts_stale=True)
         self._loop = asyncio.get_running_loop()
         self._extents: dict[tuple[str, str, str], Sequence[Extent]] = {}
 
-    def warning(self) -> str:
-        """Return a warning if a replica that was read may be missing points; otherwise an empty string."""
+    def begin_result(self) -> str:
+        """Note that the client gets no further warnings. Return the warning about stale replicas; usually empty."""
+        self._options.answer_begun = True
         return self._options.message()
 
     def cancel(self) -> None:

@@ -37,6 +37,16 @@ def test_missing_shards_are_named_before_the_answer_begins() -> None:
     assert "and 11 more" in options.message()
 
 
+def test_a_repair_is_skipped_only_if_the_client_is_warned() -> None:
+    assert not ReadOptions().may_skip_repair()
+    options = ReadOptions(accepts_stale=True)
+    assert options.may_skip_repair()
+    options.answer_begun = True
+    assert not options.may_skip_repair()
+    options.unverified = "node 2 is down"
+    assert options.may_skip_repair() and "may be out of date" in options.message()
+
+
 def test_levels_of_queries() -> None:
     assert {text: parse_read_level(text) for text in ("", "one", "QUORUM", "linearizable")} == {
         "": ReadLevel.ONE,

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
+
 import pytest
 
 from tests.live.daemons import Cluster, Daemon, request, wait_until
@@ -45,8 +48,12 @@ def test_stale_replica_is_repaired_first_or_reported(cluster: Cluster) -> None:
         assert found == 1 and WARNING in warning
 
     current.start()
-    wait_until(lambda: not count_by_influxql(stale, "m0")[1], "the nodes reach each other")
-    assert count_by_influxql(stale, "m39") == (2, "")
-    assert count_by_sql(stale, "m38") == (2, "")
-    assert count_by_influxql(current, "m37") == (2, "")
-    assert ["z"] in stale.rows("SHOW MEASUREMENTS", db="d")
+
+    def is_complete(count: Callable[[Daemon, str], tuple[int, str]], node: Daemon, name: str) -> bool:
+        found, warning = count(node, name)
+        assert found == 2 or WARNING in warning
+        return not warning
+
+    for read in ((count_by_influxql, stale, "m39"), (count_by_sql, stale, "m38"), (count_by_influxql, current, "m37")):
+        wait_until(partial(is_complete, *read), "the replica is repaired", 60)
+    wait_until(lambda: ["z"] in stale.rows("SHOW MEASUREMENTS", db="d"), "the new measurement is listed", 60)

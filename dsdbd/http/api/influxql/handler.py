@@ -103,7 +103,7 @@ class QueryHandler:
             form.get("db", ""),
             form.get("rp", ""),
             self._node.clock.now_ns(),
-            Cancellation(ReadOptions(level, allows_partial=form.get("partial") == "true")),
+            Cancellation(ReadOptions(level, allows_partial=form.get("partial") == "true", accepts_stale=True)),
             user,
         )
         running = self._tracked(request, statements, text, context.database, context.cancelled)
