@@ -368,11 +368,12 @@ def test_addresses_are_checked_before_anything_starts(address, tmp_path):
 def test_a_node_does_not_dial_its_previous_address(tmp_path):
     async def body() -> None:
         address, previous, foreign = (free_address(f"127.0.0.{number}") for number in (3, 2, 1))
-        other = await Member(foreign, tmp_path / "other", [foreign], cluster_id="f" * 32).start()
         voters = [address, previous, foreign]
         moved = Member(address, tmp_path / "moved", voters, locate=lambda one: address if one == previous else one)
         await moved.start()
-        await eventually(lambda: moved.refused and other.refused)
+        # Its rejection marks a round of dialing in which the first node was already listening.
+        other = await Member(foreign, tmp_path / "other", [foreign], cluster_id="f" * 32).start()
+        await eventually(lambda: foreign in dict(moved.refused))
         await moved.stop()
         await other.stop()
         assert {peer for peer, _ in moved.refused} == {foreign}
