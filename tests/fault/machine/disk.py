@@ -49,8 +49,17 @@ class Disk:
                     step //= 2
 
     def free(self) -> None:
-        """Free the space that ``fill`` took."""
-        (self.mount_point / "ballast").unlink(missing_ok=True)
+        """Free the space that ``fill`` took. Raises RuntimeError if the disk remains full."""
+        ballast = self.mount_point / "ballast"
+        if not ballast.exists():
+            return
+        size_bytes = ballast.stat().st_size
+        # Unlinking frees nothing while any process has the file open.
+        os.truncate(ballast, 0)
+        ballast.unlink()
+        state = os.statvfs(self.mount_point)
+        if state.f_bavail * state.f_frsize < size_bytes // 2:
+            raise RuntimeError(f"{self.mount_point} is still full after {size_bytes} bytes of ballast were removed")
 
     def freeze(self) -> None:
         """Stall every write and sync."""
