@@ -49,7 +49,7 @@ fast: setup
 check: lint types layers fast  ## lint, types, floors and fast tests: under a minute
 
 # mypy runs alongside the tests, many of which only wait. Only tests marked `flaky` are rerun after a failure.
-test: lint layers        ## everything that has to pass, about twenty minutes on two cores; of one part: make test ROOM=storage/index
+test: lint layers        ## everything that has to pass, about half an hour on two cores; of one part: make test ROOM=storage/index
 	$(BIN)/mypy & types=$$!; \
 	$(BIN)/pytest -n 2 --hypothesis-profile=quick $(TESTS); tests=$$?; \
 	wait $$types && exit $$tests

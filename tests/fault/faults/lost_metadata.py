@@ -7,7 +7,7 @@ import shutil
 import time
 from typing import TYPE_CHECKING
 
-from tests.fault.faults.membership import MOVE_TIMEOUT_S, data_id
+from tests.fault.faults.membership import MOVE_TIMEOUT_S, data_id, kill_permanently
 from tests.fault.nodes.members import change_members
 from tests.fault.nodes.node import READY_TIMEOUT_S
 
@@ -26,7 +26,7 @@ def lose_metadata(nemesis: Nemesis, node: FaultNode) -> list[int]:
     """Delete the metadata of a node, replace the node under the same address, and import its old directories."""
     nemesis.hold(node)
     try:
-        node.kill()
+        kill_permanently(nemesis, node)
         nemesis.history.add("state", node=node.number, healthy=False)
         shutil.rmtree(node.disk.mount_point / "meta")
         _expect_refusal(node)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import time
 from typing import TYPE_CHECKING
 
@@ -59,10 +60,26 @@ def remove(nemesis: Nemesis, node: FaultNode) -> None:
     nemesis.leave(node)
 
 
+def kill_permanently(nemesis: Nemesis, node: FaultNode) -> None:
+    """Kill a node whose vote will not return, once the other voters form a majority. Raises TimeoutError.
+
+    A cluster has only two voters for a moment after a removal or an address change. A loss then needs a recovery.
+    """
+    deadline_s = time.monotonic() + READY_TIMEOUT_S
+    with nemesis.suspended():
+        while time.monotonic() < deadline_s:
+            with contextlib.suppress(OSError, KeyError, TypeError, ValueError):
+                if json.loads(node.request("GET", "/cluster/status")[1])["losses_borne"]["metadata"] > 0:
+                    node.kill()
+                    return
+            time.sleep(_PAUSE_S)
+    raise TimeoutError(f"the metadata would not survive the loss of node {node.number}")
+
+
 def replace(nemesis: Nemesis, lost: FaultNode) -> list[int]:
     """Kill a node for good, and replace it by a new one with another address."""
     nemesis.hold(lost)
-    lost.kill()
+    kill_permanently(nemesis, lost)
     nemesis.history.add("state", node=lost.number, healthy=False)
     try:
         fresh = nemesis.join()
