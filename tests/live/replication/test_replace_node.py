@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import random
 import shutil
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -44,6 +44,10 @@ def stat(node: Daemon, name: str) -> int:
     return int(dict(zip(series["columns"], series["values"][0], strict=True))[name])
 
 
+def listed_moves(node: Daemon) -> list[list[Any]]:
+    return [row for row in node.rows("SHOW REPAIRS") if row[4] == "move"]
+
+
 def parts(node: Daemon) -> list[Path]:
     return list(node.root.glob("data/*/*/*/transfer.tmp/*.part"))
 
@@ -79,8 +83,10 @@ def test_a_node_without_its_disk_is_replaced_despite_a_crash(cluster: Cluster) -
     with Writer([*staying, fresh], weeks=3, consistency="one") as writer:
         fresh.start()
         wait_until(lambda: moves(staying[0]) == [], "everything is copied", SETTLE_S)
-    # It went on where it was: what it had was not copied again, and is part of a file that is whole.
-    copied = sum(row[9] for row in fresh.rows("SHOW REPAIRS") if row[4] == "move" and row[7] == "done")
+    # The receiver can learn of a completed move after the other nodes do.
+    wait_until(lambda: {row[7] for row in listed_moves(fresh)} == {"done"}, "the receiver lists its moves as done")
+    # The copy resumed: the bytes that were received before the crash were not sent again.
+    copied = sum(row[9] for row in listed_moves(fresh))
     assert 0 < stat(fresh, "bytes") <= copied - left + 1_000
     assert "did not arrive as" not in fresh.log
     assert parts(fresh) == []
