@@ -212,11 +212,14 @@ class ContinuousQueries(LeaderJob):
         timeout_s = node.config.cluster.query_timeout_s
         timer = asyncio.get_running_loop().call_later(timeout_s, queries.time_out, running) if timeout_s else None
         try:
-            return await self._into.run(select, database=due.database, now_ns=now_ns, cancelled=cancelled)
+            written = await self._into.run(select, database=due.database, now_ns=now_ns, cancelled=cancelled)
         finally:
             if timer is not None:
                 timer.cancel()
             queries.end(running, node.clock.monotonic_s(), node.clock.now_ns())
+        if reason := cancelled.options.unverified:
+            log.warning("continuous query result may be out of date", **_log_fields(due), reason=reason)
+        return written
 
     async def _write_stats(self, due: DueQuery, written: int, took_s: float) -> None:
         """Write a point with the statistics of a run; an error here is no failure of the query."""
