@@ -69,7 +69,9 @@ class ReadOptions(msgspec.Struct):
     missing: dict[int, str] = msgspec.field(default_factory=dict)
     """Shards that were left out, with the reason."""
     answer_begun: bool = False
-    """Whether the client has the begin of the answer, with the missing shards: no more may be left out."""
+    """Whether the response has started. Warnings precede the rows, so none can be added."""
+    stores_result: bool = False
+    """Whether the statement writes its result (SELECT INTO). It neither omits shards nor skips a repair."""
     repaired: dict[tuple[int, int], list[ReadRange]] = msgspec.field(default_factory=dict)
     """The ranges that an owner has fetched from other owners, by (owner, shard id)."""
     unverified: str = ""
@@ -77,21 +79,26 @@ class ReadOptions(msgspec.Struct):
     warning: str = ""
     """Describes the values that the statement omits because of their type; empty if there are none."""
 
-    def begin_statement(self) -> None:
+    def begin_statement(self, *, stores_result: bool) -> None:
         """Reset the notes for the next statement, which reads other shards and times."""
         self.missing = {}
         self.warning = ""
         self.repaired = {}
         self.unverified = ""
         self.answer_begun = False
+        self.stores_result = stores_result
 
     def may_omit(self, shard_id: int) -> bool:
         """Whether the answer may leave out this shard."""
-        return self.allows_partial and (not self.answer_begun or shard_id in self.missing)
+        return self.allows_partial and not self.stores_result and (not self.answer_begun or shard_id in self.missing)
 
     def may_skip_repair(self) -> bool:
-        """Return whether a slow repair may be skipped: the client has received the warning, or still can."""
-        return self.accepts_stale and (not self.answer_begun or bool(self.unverified))
+        """Return whether a slow repair may be skipped."""
+        return self.accepts_stale and not self.stores_result and not self.is_too_late_to_warn()
+
+    def is_too_late_to_warn(self) -> bool:
+        """Return whether the response has started without the warning about stale replicas."""
+        return self.answer_begun and not self.unverified
 
     def quorum_text(self, owners: int) -> str:
         """Begin of the error for a shard of so many owners, which says how many of them the request needs."""

@@ -4,7 +4,8 @@ An owner that fails is replaced by the next one at once, for its shards alone. W
 fails and names it, or leaves it out and says so where the client allows that.
 
 An owner whose replica may be missing points refuses the read. If all reachable owners refuse, one of them first fetches
-the requested range from a majority, as in a quorum read. If that fails or is slow, the result has a warning.
+the requested range from a majority, as in a quorum read. If that fails or is slow, the result has a warning. If the
+response has already started without the warning, the query waits for the repair, and fails if the repair fails.
 """
 
 from __future__ import annotations
@@ -276,13 +277,15 @@ class ScatterGather:
         """Read shards of one owner, after a repair if it needs one. ``is_behind``: the owner has refused before."""
         options = cancelled.options
         shared = [place for place in places if len(place.shard.owners) > 1]
-        if options.level is not ReadLevel.ONE:
+        if options.level is not ReadLevel.ONE or (is_behind and options.is_too_late_to_warn()):
             await self._repair(owner, part, shared, options)
             return await self._read(owner, part, places, cancelled, refuse_behind=False)
         if not is_behind:
             return await self._read(owner, part, places, cancelled, refuse_behind=bool(shared))
         problem = await self._try_repair(owner, part, shared, options)
         answer = await self._read(owner, part, places, cancelled, refuse_behind=False)
+        if problem and options.is_too_late_to_warn():  # The response started during this read.
+            return await self._ask(owner, part, places, cancelled, is_behind=True)
         options.unverified = options.unverified or problem
         return answer
 

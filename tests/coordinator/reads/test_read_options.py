@@ -19,7 +19,7 @@ def test_an_owner_is_repaired_once_for_each_range() -> None:
     assert options.needs_repair(2, 5, wanted) and options.needs_repair(1, 6, wanted)
     options.note_repaired(1, [5], ReadRange())
     assert not options.needs_repair(1, 5, ReadRange(frozenset("z"))) and not options.needs_repair(1, 5, ReadRange())
-    options.begin_statement()
+    options.begin_statement(stores_result=False)
     assert options.needs_repair(1, 5, wanted)
 
 
@@ -42,9 +42,19 @@ def test_a_repair_is_skipped_only_if_the_client_is_warned() -> None:
     options = ReadOptions(accepts_stale=True)
     assert options.may_skip_repair()
     options.answer_begun = True
-    assert not options.may_skip_repair()
+    assert options.is_too_late_to_warn() and not options.may_skip_repair()
     options.unverified = "node 2 is down"
+    assert not options.is_too_late_to_warn()
     assert options.may_skip_repair() and "may be out of date" in options.message()
+
+
+def test_select_into_neither_omits_shards_nor_skips_repairs() -> None:
+    options = ReadOptions(allows_partial=True, accepts_stale=True)
+    options.begin_statement(stores_result=True)
+    assert not options.may_omit(7) and not options.may_skip_repair()
+    assert not options.is_too_late_to_warn()
+    options.begin_statement(stores_result=False)
+    assert options.may_omit(7) and options.may_skip_repair()
 
 
 def test_levels_of_queries() -> None:

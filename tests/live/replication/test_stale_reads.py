@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import http.client
+import json
+import time
+import urllib.request
 from collections.abc import Callable
 from functools import partial
 
@@ -14,6 +18,7 @@ pytestmark = pytest.mark.slow
 SETTINGS = {"meta": ["enabled = false"], "hinted-handoff": ["enabled = false"], "anti-entropy": ["max-throughput = 1"]}
 WARNING = "the result may be out of date"
 MEASUREMENTS = 40
+WEEK_NS = 7 * 86_400 * 10**9
 
 
 def write(node: Daemon, time_ns: int, level: str, extra: str = "") -> None:
@@ -31,11 +36,16 @@ def count_by_sql(node: Daemon, name: str) -> tuple[int, str]:
     return len(response.json["rows"]), response.headers.get("X-DSDB-Warning", "")
 
 
-def test_stale_replica_is_repaired_first_or_reported(cluster: Cluster) -> None:
-    # The metadata remains available while two data nodes are down.
+def start_nodes(cluster: Cluster) -> list[Daemon]:
+    """Return a meta node and three data nodes. The metadata remains available while the data nodes are down."""
     meta = cluster.add(settings={"data": ["enabled = false"]}).start()
-    stale, current, lost = (cluster.add(join=[meta.meta_address], settings=SETTINGS).start() for _ in range(3))
-    stale.rows("CREATE DATABASE d WITH REPLICATION 3")
+    owners = [cluster.add(join=[meta.meta_address], settings=SETTINGS).start() for _ in range(3)]
+    owners[0].rows("CREATE DATABASE d WITH REPLICATION 3")
+    return [meta, *owners]
+
+
+def test_stale_replica_is_repaired_first_or_reported(cluster: Cluster) -> None:
+    _, stale, current, lost = start_nodes(cluster)
     write(stale, 1, "all")
     stale.kill()
     write(current, 2, "quorum", "\nz v=1 2")
@@ -57,3 +67,42 @@ def test_stale_replica_is_repaired_first_or_reported(cluster: Cluster) -> None:
     for read in ((count_by_influxql, stale, "m39"), (count_by_sql, stale, "m38"), (count_by_influxql, current, "m37")):
         wait_until(partial(is_complete, *read), "the replica is repaired", 60)
     wait_until(lambda: ["z"] in stale.rows("SHOW MEASUREMENTS", db="d"), "the new measurement is listed", 60)
+
+
+@pytest.mark.parametrize("route", ["/query", "/sql"])
+def test_stream_fails_if_the_majority_is_lost_after_it_has_started(cluster: Cluster, route: str) -> None:
+    meta, stale, current, lost = start_nodes(cluster)
+    # The response is larger than the socket buffers, so the last shards are read only when the client continues.
+    weeks, rows = 8, 70_000
+    for week in range(weeks):
+        lines = "\n".join(f'm v="{"x" * 100}" {week * WEEK_NS + number}' for number in range(rows))
+        wait_until(lambda lines=lines: current.write(lines, db="d", consistency="all").status == 204, "the write")
+    stale.kill()
+    last = f'm v="last" {(weeks - 1) * WEEK_NS + rows}'
+    wait_until(lambda: current.write(last, db="d", consistency="quorum").status == 204, "the last write")
+
+    url = meta.url(route, db="d", q="SELECT v FROM m", chunked="true")
+    with urllib.request.urlopen(url, timeout=60) as response:
+        first = response.read(1000).decode()
+        assert WARNING not in first + str(response.headers)
+        stale.start()
+        current.kill()
+        lost.kill()
+        wait_until(lambda: WARNING in json.dumps(meta.query("SELECT last(v) FROM m", db="d")), "a new query warns")
+        try:
+            rest = response.read()
+        except http.client.IncompleteRead as aborted:
+            rest = aborted.partial
+    end = rest[-1000:].decode()
+    assert "cannot be read" in end
+
+
+def test_continuous_query_logs_that_it_read_a_stale_replica(cluster: Cluster) -> None:
+    meta, stale, current, lost = start_nodes(cluster)
+    write(stale, time.time_ns(), "all")
+    for node in (stale, current, lost):
+        node.kill()
+    stale.start()
+    select = "SELECT count(v) INTO counts FROM m0 GROUP BY time(1s)"
+    meta.rows(f"CREATE CONTINUOUS QUERY c ON d RESAMPLE FOR 5m BEGIN {select} END")
+    wait_until(lambda: "continuous query result may be out of date" in meta.log, "the warning is logged")

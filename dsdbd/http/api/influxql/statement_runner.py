@@ -62,9 +62,7 @@ class StatementRunner:
                 yield ResultEnd(number, NOT_EXECUTED)
                 continue
             begun, reason = False, None
-            options.begin_statement()
-            # SELECT INTO must not store the result of a part of the shards.
-            options.answer_begun = isinstance(statement, ast.Select) and statement.target is not None
+            options.begin_statement(stores_result=isinstance(statement, ast.Select) and statement.target is not None)
             try:
                 context.cancelled.check()
                 series = await self.execute(request, statement, context)
