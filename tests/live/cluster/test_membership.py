@@ -268,7 +268,10 @@ def test_concurrent_drops_leave_a_majority_that_is_up(cluster: Cluster) -> None:
     wait_until(lambda: f"{dead.address} is down" in leader.get("/health").body.decode(), "the leader notices the crash")
     with ThreadPoolExecutor(3) as pool:
         results = [str(document) for document in pool.map(leader.query, statements)]
-    assert sum("would stop the metadata" in result for result in results) == 1, results
+    # All three are safe if the leader has taken the vote of the dead node between two of them.
+    rejected = sum("would stop the metadata" in result for result in results)
+    dead_votes = any(node["votes"] for node in leader.status()["nodes"] if node["tcp_addr"] == dead.address)
+    assert rejected == 1 or (rejected == 0 and not dead_votes), results
     leader.rows("CREATE DATABASE d")
 
 

@@ -128,6 +128,7 @@ def test_the_only_vote_moves_and_the_others_follow(cluster: Cluster) -> None:
     move(first)
     assert first.rows("SELECT v FROM m", db="d")
     second = cluster.add(join=[first.meta_address], settings={"meta": ["enabled = false"]}).start()
+    wait_known(cluster)
     assert first.servers()["data_nodes"][0][:3] == [numbers, first.address, first.address]
     move(first)
     wait_known(cluster)

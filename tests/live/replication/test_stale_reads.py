@@ -36,11 +36,11 @@ def count_by_sql(node: Daemon, name: str) -> tuple[int, str]:
     return len(response.json["rows"]), response.headers.get("X-DSDB-Warning", "")
 
 
-def start_nodes(cluster: Cluster) -> list[Daemon]:
-    """Return a meta node and three data nodes. The metadata remains available while the data nodes are down."""
+def start_nodes(cluster: Cluster, replicas: int = 3) -> list[Daemon]:
+    """Return a meta node and the owners of database d. The metadata remains available while the owners are down."""
     meta = cluster.add(settings={"data": ["enabled = false"]}).start()
-    owners = [cluster.add(join=[meta.meta_address], settings=SETTINGS).start() for _ in range(3)]
-    owners[0].rows("CREATE DATABASE d WITH REPLICATION 3")
+    owners = [cluster.add(join=[meta.meta_address], settings=SETTINGS).start() for _ in range(replicas)]
+    owners[0].rows(f"CREATE DATABASE d WITH REPLICATION {replicas}")
     return [meta, *owners]
 
 
@@ -98,10 +98,11 @@ def test_stream_fails_if_the_majority_is_lost_after_it_has_started(cluster: Clus
 
 
 def test_continuous_query_logs_that_it_read_a_stale_replica(cluster: Cluster) -> None:
-    meta, stale, current, lost = start_nodes(cluster)
+    # Continuous queries run only while a majority of all nodes is up.
+    meta, stale, lost = start_nodes(cluster, replicas=2)
     write(stale, time.time_ns(), "all")
-    for node in (stale, current, lost):
-        node.kill()
+    stale.kill()
+    lost.kill()
     stale.start()
     select = "SELECT count(v) INTO counts FROM m0 GROUP BY time(1s)"
     meta.rows(f"CREATE CONTINUOUS QUERY c ON d RESAMPLE FOR 5m BEGIN {select} END")
