@@ -46,6 +46,9 @@ from __future__ import annotations
 
 from typing import ClassVar
 
+STALE_RESULT = "the result may be out of date"
+"""The start of the warning about a replica that may have missed writes. Clients search warnings for it."""
+
 
 class DSDBError(Exception):
     """Base class of the errors that DSDB raises on purpose."""

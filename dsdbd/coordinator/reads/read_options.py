@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
-from dsdbd.errors import RequestError
+from dsdbd.errors import STALE_RESULT, RequestError
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 if TYPE_CHECKING:
@@ -118,10 +118,10 @@ class ReadOptions(msgspec.Struct):
     def message(self) -> str:
         """Return the warning about missing shards, stale replicas and omitted values; empty if there is none."""
         stale = self.unverified and (
-            "the result may be out of date, because a replica that may have missed writes could not be compared with "
+            f"{STALE_RESULT}, because a replica that may have missed writes could not be compared with "
             f"a majority of the owners ({self.unverified}); retry, or check the nodes with `dsdb status`"
         )
-        return "; ".join(filter(None, (self._missing_text(), stale, self.warning)))
+        return "; ".join(filter(None, (stale, self._missing_text(), self.warning)))
 
     def _missing_text(self) -> str:
         if not self.missing:

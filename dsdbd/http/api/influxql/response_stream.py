@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import structlog
 
-from dsdbd.errors import DSDBError
+from dsdbd.errors import STALE_RESULT, DSDBError, ShardUnavailable
 from dsdbd.http.api.block_response import BlockResponse, next_block
 from dsdbd.http.api.influxql.chunks import WholeChunker
 from dsdbd.http.api.influxql.result_events import NOT_EXECUTED, Chunking, ResultBegin, ResultEnd, ResultEvent
@@ -48,7 +48,7 @@ _DEFAULT_CHUNK_ROWS = 10_000
 PARTIAL_HEADER = "X-DSDB-Partial"
 """Header of a response that misses shards which could not be read."""
 WARNING_HEADER = "X-DSDB-Warning"
-"""Header with a warning about the request's parameters or an SQL result."""
+"""Header with a warning about the request's parameters, or about a result in SQL, CSV or Arrow."""
 Document = JsonDocument | CsvDocument | MsgpackDocument | ArrowDocument
 
 
@@ -119,7 +119,7 @@ class ResponseStream:
             async for produced in events:
                 match event := self._with_warning(produced):
                     case ResultBegin(statement_id, messages, partial=partial):
-                        self._note_partial(partial=partial)
+                        self._add_headers(event)
                         await self._body.add(_indented(indenter, document.begin(statement_id, messages)))
                         mark = self._mark(document, indenter)
                     case AnswerPart():
@@ -141,9 +141,21 @@ class ResponseStream:
             await self._body.add(_indented(indenter, piece))
         return await self._body.finish()
 
-    def _note_partial(self, *, partial: bool) -> None:
-        if partial:
-            self._body.headers[PARTIAL_HEADER] = "true"
+    def _add_headers(self, begin: ResultBegin) -> None:
+        """Report an incomplete result in the headers. Raises ShardUnavailable if a stale one cannot be reported."""
+        headers = self._body.headers
+        if begin.partial:
+            headers[PARTIAL_HEADER] = "true"
+        if not begin.warning or self._content_type not in (CSV, ARROW):
+            return
+        earlier = headers.get(WARNING_HEADER, "")
+        if STALE_RESULT in earlier or begin.warning in earlier:
+            return
+        if not self._body.is_begun:
+            # The header has a size limit, so the warning about a stale result has to be first.
+            headers[WARNING_HEADER] = header_text("; ".join(filter(None, (begin.warning, earlier))))
+        elif STALE_RESULT in begin.warning:
+            raise ShardUnavailable(begin.warning)
 
     def _hold_document(self, document: Document) -> None:
         """Count the bytes that MessagePack keeps until its end. Raises Overloaded when other requests hold too many."""
@@ -200,11 +212,11 @@ class ResponseStream:
         try:
             async for produced in events:
                 match event := self._with_warning(produced):
-                    case ResultBegin(statement_id, messages, Chunking.ROWS, partial):
-                        self._note_partial(partial=partial)
+                    case ResultBegin(statement_id, messages, Chunking.ROWS):
+                        self._add_headers(event)
                         chunker = Chunker(statement_id, messages, rows)
-                    case ResultBegin(statement_id, partial=partial):
-                        self._note_partial(partial=partial)
+                    case ResultBegin(statement_id):
+                        self._add_headers(event)
                         chunker = WholeChunker(event)
                     case AnswerPart():
                         has_rows = True

@@ -29,6 +29,8 @@ class ResultBegin(msgspec.Struct, frozen=True):
     messages: tuple[tuple[str, str], ...] = ()
     chunking: Chunking = Chunking.ROWS
     partial: bool = False
+    warning: str = ""
+    """The part of ``messages`` that reports missing or stale data, for formats that have no messages."""
 
 
 class ResultEnd(msgspec.Struct, frozen=True):

@@ -70,7 +70,7 @@ class StatementRunner:
                 texts = [options.message(), "" if deprecated is None else _deprecation(deprecated)]
                 begun = options.answer_begun = True
                 messages = tuple(("warning", text) for text in texts if text)
-                yield ResultBegin(number, messages, _chunking(statement), bool(options.missing))
+                yield ResultBegin(number, messages, _chunking(statement), bool(options.missing), options.message())
                 if isinstance(series, AsyncGenerator):
                     async with contextlib.aclosing(series):
                         async for part in series:
