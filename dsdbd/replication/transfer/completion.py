@@ -17,11 +17,11 @@ def copy_sources(shard: Shard, down: Collection[int]) -> list[int]:
     return sorted(turned, key=lambda owner: owner in down)
 
 
-def may_complete(shard: Shard, replaces: int, compared: Collection[int], down: Collection[int]) -> bool:
+def may_complete(shard: Shard, replaces: int, compared: Collection[int], down: Collection[int], needed: int) -> bool:
     """Whether a copy that holds all rows of the owners in ``compared`` may count as a replica.
 
     It needs every owner that is up, because a point that a majority acknowledged may be on two of three owners only,
-    and one of these may be the one that is replaced. It needs ``owners_needed`` at least, whatever this node sees down.
+    and one of these may be the one that is replaced. It needs ``needed`` owners at least, whatever this node sees down.
 
     Points written during the comparison are not lost either. An owner sends everything it holds when it is asked, so
     points of coordinators that did not know of the copy yet are included. Later on, a coordinator that knows of the
@@ -29,7 +29,7 @@ def may_complete(shard: Shard, replaces: int, compared: Collection[int], down: C
     comparison and the change of owners, wrote to owners that stay, with which anti-entropy goes on comparing, and to
     the one that leaves, whose files stay until an owner holds all of their rows (``final_sync``).
     """
-    if len({*compared} & {*shard.owners}) < owners_needed(shard):
+    if len({*compared} & {*shard.owners}) < needed:
         return False
     must = {owner for owner in shard.owners if owner not in down}
     if replaces in shard.owners and replaces not in down:
@@ -52,9 +52,10 @@ def may_answer(
     ever comes from them. ``overdue``: one has failed for long. Writes that it alone confirmed are then not waited for,
     but those of a majority are: each is at one of ``owners_needed`` owners at least.
     """
-    if may_complete(shard, replaces, compared, unreachable) or {*shard.owners} - {*removed} <= {*compared}:
+    needed = owners_needed(shard)
+    if may_complete(shard, replaces, compared, unreachable, needed) or {*shard.owners} - {*removed} <= {*compared}:
         return True
-    return overdue and len({*compared} & {*shard.owners}) >= owners_needed(shard)
+    return overdue and len({*compared} & {*shard.owners}) >= needed
 
 
 def owners_needed(shard: Shard) -> int:
@@ -62,19 +63,30 @@ def owners_needed(shard: Shard) -> int:
 
     A copy compared with fewer may miss acknowledged points, and a quorum read that counted it would be short, silently.
     """
-    copies = len(shard.owners)
-    return max(1, copies - copies // 2)
+    return _overlapping_every_majority(len(shard.owners))
 
 
-def too_few_compared(shard: Shard, compared: Collection[int], down: Collection[int]) -> str:
+def owners_needed_for_copy(shard: Shard, replication_factor: int, replaces: int, down: Collection[int]) -> int:
+    """Return the number of owners that a new replica must be compared with before it becomes an owner.
+
+    A shard with fewer owners than its replication factor may have lost one. If two of three owners acknowledged a
+    point and one of the two was lost, the point can be on either of the remaining owners, so both are needed. An owner
+    that is down and is being replaced counts as lost.
+    """
+    remaining = [owner for owner in shard.owners if owner != replaces or owner not in down]
+    return max(owners_needed(shard), min(len(remaining), _overlapping_every_majority(replication_factor)))
+
+
+def _overlapping_every_majority(replicas: int) -> int:
+    return max(1, replicas - replicas // 2)
+
+
+def too_few_compared(shard: Shard, compared: Collection[int], down: Collection[int], needed: int) -> str:
     """The reason why a copy does not count as a replica yet, for the operator."""
     had = len({*compared} & {*shard.owners})
     unreachable = ", ".join(str(owner) for owner in sorted(shard.owners) if owner in down and owner not in compared)
-    return (
-        f"shard {shard.id} was compared with {had} of its {len(shard.owners)} owners, {owners_needed(shard)} are needed"
-        + (
-            f"; data nodes that do not answer: {unreachable}; start them, or remove them from the cluster"
-            if unreachable
-            else ""
-        )
+    return f"shard {shard.id} was compared with {had} of its {len(shard.owners)} owners, {needed} are needed" + (
+        f"; data nodes that do not answer: {unreachable}; start them, or remove them from the cluster"
+        if unreachable
+        else ""
     )

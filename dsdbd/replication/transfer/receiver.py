@@ -23,7 +23,7 @@ from dsdbd.meta.commands import CompleteMove
 from dsdbd.meta.state import lookups
 from dsdbd.replication.repair.shard_sync import ShardSync
 from dsdbd.replication.transfer import file_client
-from dsdbd.replication.transfer.completion import copy_sources, may_complete, too_few_compared
+from dsdbd.replication.transfer.completion import copy_sources, may_complete, owners_needed_for_copy, too_few_compared
 from dsdbd.replication.transfer.messages import sums_of
 from dsdbd.replication.transfer.progress import CANCELLED, COMPARING, COPYING, DONE, FAILED, WAITING, MoveProgress
 from dsdbd.replication.transfer.takeover import TakeoverRunner, from_each
@@ -362,13 +362,14 @@ class ShardReceiver:
             now_failed = failed_late or failed
             failure = now_failed or failure
             progress.error = "" if now_failed is None else now_failed.message
-            place = self._place(place.shard.id)
-            if may_complete(place.shard, progress.replaces, compared, self._detector.down()):
+            place, down = self._place(place.shard.id), self._detector.down()
+            needed = owners_needed_for_copy(place.shard, place.policy.replica_n, progress.replaces, down)
+            if may_complete(place.shard, progress.replaces, compared, down, needed):
                 progress.error = ""
                 self._takeover.prepare(place.shard, progress.replaces, bounds)
                 return
             await asyncio.sleep(_COMPARE_AGAIN_S)
-        raise failure or ShardUnavailable(too_few_compared(place.shard, compared, self._detector.down()))
+        raise failure or ShardUnavailable(too_few_compared(place.shard, compared, down, needed))
 
     def _reachable_owners(self, place: ShardPlace) -> list[int]:
         down = self._detector.down()

@@ -2,12 +2,21 @@
 
 from __future__ import annotations
 
+from itertools import combinations
+
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from dsdbd.meta.state import Shard
 from dsdbd.meta.state.meta_state import IncomingCopy
-from dsdbd.replication.transfer.completion import copy_sources, may_complete, owners_needed, too_few_compared
+from dsdbd.replication.transfer.completion import (
+    copy_sources,
+    may_complete,
+    owners_needed,
+    owners_needed_for_copy,
+    too_few_compared,
+)
 
 NODES = st.sets(st.integers(1, 9))
 
@@ -33,7 +42,7 @@ def test_a_copy_counts_only_after_comparison_with_every_owner_that_is_up(
 ) -> None:
     shard = Shard(1, tuple(owners), (IncomingCopy(99, replaces),))
     compared &= owners
-    counts = may_complete(shard, replaces, compared, down)
+    counts = may_complete(shard, replaces, compared, down, owners_needed(shard))
     assert counts == (owners - down <= compared and len(compared) >= owners_needed(shard))
     if counts:
         # What a majority acknowledged is on an owner that it was compared with.
@@ -43,12 +52,29 @@ def test_a_copy_counts_only_after_comparison_with_every_owner_that_is_up(
 def test_comparison_with_a_minority_is_never_enough_and_missing_owners_are_named() -> None:
     assert [owners_needed(Shard(1, tuple(range(n)))) for n in range(1, 6)] == [1, 1, 2, 2, 3]
     shard = Shard(7, (2, 4, 6), (IncomingCopy(8, 2),))
-    assert not may_complete(shard, 2, {4}, {2, 6})
-    assert may_complete(shard, 2, {4, 6}, {2})
-    told = too_few_compared(shard, {4}, {2, 6})
+    assert not may_complete(shard, 2, {4}, {2, 6}, 2)
+    assert may_complete(shard, 2, {4, 6}, {2}, 2)
+    told = too_few_compared(shard, {4}, {2, 6}, 2)
     assert "shard 7 was compared with 1 of its 3 owners, 2 are needed" in told
     assert "2, 6" in told
 
 
 def test_no_comparison_is_never_enough() -> None:
-    assert not may_complete(Shard(1, (2, 4)), 2, (), {2, 4})
+    assert not may_complete(Shard(1, (2, 4)), 2, (), {2, 4}, 1)
+
+
+@pytest.mark.parametrize("factor", range(2, 8))
+def test_new_replica_gets_every_quorum_write_that_a_remaining_owner_has(factor: int) -> None:
+    for remaining in range(1, factor + 1):
+        shard = Shard(1, tuple(range(1, remaining + 1)))
+        needed = owners_needed_for_copy(shard, factor, 0, ())
+        assert needed <= remaining
+        for acknowledged in combinations(range(1, factor + 1), factor // 2 + 1):
+            holders = {*acknowledged} & {*shard.owners}
+            assert not holders or all(holders & {*compared} for compared in combinations(shard.owners, needed))
+
+
+def test_lost_owner_of_an_under_replicated_shard_can_be_replaced() -> None:
+    shard = Shard(1, (2, 4))
+    assert owners_needed_for_copy(shard, 3, 0, {2}) == 2
+    assert owners_needed_for_copy(shard, 3, 2, {2}) == 1
