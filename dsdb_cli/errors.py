@@ -59,6 +59,13 @@ class BadAnswer(ShellError):
     code = "bad_answer"
 
 
+class StaleResult(ShellError):
+    """The server warned that a result may be out of date."""
+
+    code = "stale_result"
+    retryable = True
+
+
 class NeedsTls(BadAnswer):
     """The server speaks TLS, and was asked without."""
 

@@ -11,6 +11,7 @@ from dsdb_cli.exporting.csv_files import CsvFiles
 from dsdb_cli.exporting.exporter import Exporter
 from dsdb_cli.exporting.line_file import LineFile
 from dsdb_cli.exporting.parquet_files import ParquetFiles
+from dsdb_cli.exporting.stale_results import StaleResults
 from dsdb_cli.exporting.target import Target
 from dsdb_cli.exporting.target_path import new_directory, new_file
 from dsdb_cli.importing.report import Report
@@ -32,6 +33,7 @@ Writes all points of the cluster, or some, to TARGET, which gets its name when i
   -from 'time', -to 'time'    from this time up to, not including, that one: 2026-01-31, 2026-01-31T12:00:00Z, or 30d
                               for 30 days ago
   -overwrite                  replace a file that exists
+  -allow-stale                also export replicas that may have missed writes, if their other owners are unreachable
   -host, -port, -username, -password, -ssl, -unsafeSsl
                               any node of the cluster, as for the shell
 
@@ -46,16 +48,18 @@ def run_export(words: Sequence[str], environ: Mapping[str, str]) -> int:
         print(USAGE, end="")
         return 0
     client, _ = open_client(options.server)
-    report = Report()
+    report, stale = Report(), StaleResults(options.allow_stale)
     try:
         with _target(options) as target:
-            policies = read_catalog(client, options.database, options.policy)
-            exporter = Exporter(lambda: Client(client.endpoint, client.credentials), target, report)
+            policies = read_catalog(client, options.database, options.policy, stale)
+            exporter = Exporter(lambda: Client(client.endpoint, client.credentials), target, report, stale)
             points = exporter.export(policies, options.whole)
     finally:
         client.close()
     measurements = sum(len(policy.measurements) for policy in policies)
     report.say(f"{options.target}: {points:,} points of {measurements:,} measurements are written.")
+    if stale.warning:
+        report.say(f"The export may be incomplete: {stale.warning}.")
     return 0
 
 

@@ -20,6 +20,7 @@ EXPORT_FLAGS: Mapping[str, Kind] = {
     "from": Kind.TEXT,
     "to": Kind.TEXT,
     "overwrite": Kind.SWITCH,
+    "allow-stale": Kind.SWITCH,
 }
 FORMATS = ("lines", "csv", "parquet")
 
@@ -35,6 +36,7 @@ class ExportOptions:
     policy: str
     whole: TimeRange
     overwrite: bool
+    allow_stale: bool
     show_help: bool
 
 
@@ -68,5 +70,6 @@ def parse_export(words: Sequence[str], environ: Mapping[str, str]) -> ExportOpti
             time_of("to", last, now_ns) if last else MAX_TIME_NS + 1,
         ),
         overwrite=parsed.switch("overwrite"),
+        allow_stale=parsed.switch("allow-stale"),
         show_help=show_help,
     )

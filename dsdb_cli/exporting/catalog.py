@@ -7,7 +7,8 @@ from dataclasses import dataclass, field, replace
 
 from dsdb_cli.errors import ShellError
 from dsdb_cli.exporting.ranges import TimeRange
-from dsdb_cli.output.results import Series
+from dsdb_cli.exporting.stale_results import StaleResults
+from dsdb_cli.output.results import Response, Series
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
 from dsdb_cli.shell.command_parser import quote_identifier
@@ -58,7 +59,7 @@ class Policy:
         return f"CREATE RETENTION POLICY {name} ON {database} {self.options}"
 
 
-def read_catalog(client: Client, database: str, policy: str) -> list[Policy]:
+def read_catalog(client: Client, database: str, policy: str, stale: StaleResults) -> list[Policy]:
     """Every policy of every database, or those with these names. Raises ShellError for a name that there is not."""
     databases = [row[0] for row in _rows(client, "SHOW DATABASES")]
     if database and database not in databases:
@@ -75,7 +76,7 @@ def read_catalog(client: Client, database: str, policy: str) -> list[Policy]:
                     f"SHARD DURATION {shard_duration}"
                 )
                 own = [_ALWAYS] if groups is None else groups.get((owner, name), [])
-                measurements = list(_measurements(client, owner, name)) if own else ()
+                measurements = list(_measurements(client, owner, name, stale)) if own else ()
                 changed = next((one.name for one in measurements if one.types_differ and groups is None), "")
                 if changed:
                     raise ShellError(
@@ -99,10 +100,13 @@ def _shard_groups(client: Client) -> dict[tuple[str, str], list[TimeRange]] | No
     return groups
 
 
-def _measurements(client: Client, database: str, policy: str) -> Iterator[Measurement]:
+def _measurements(client: Client, database: str, policy: str, stale: StaleResults) -> Iterator[Measurement]:
     source = f"ON {quote_identifier(database)} FROM {quote_identifier(policy)}./.*/"
-    tags = {one.name: tuple(row[0] for row in one.values) for one in _series(client, f"SHOW TAG KEYS {source}")}
-    for one in _series(client, f"SHOW FIELD KEYS {source}"):
+    tag_keys, field_keys = (_query(client, f"SHOW {kind} KEYS {source}") for kind in ("TAG", "FIELD"))
+    for warning in (*tag_keys.warnings(), *field_keys.warnings()):
+        stale.check(warning)
+    tags = {one.name: tuple(row[0] for row in one.values) for one in _series(tag_keys)}
+    for one in _series(field_keys):
         fields: dict[str, tuple[str, ...]] = {}
         for key, field_type in one.values:
             fields[key] = (*fields.get(key, ()), field_type)
@@ -110,15 +114,19 @@ def _measurements(client: Client, database: str, policy: str) -> Iterator[Measur
 
 
 def _rows(client: Client, statement: str) -> Iterator[list[str]]:
-    for one in _series(client, statement):
+    for one in _series(_query(client, statement)):
         yield from one.values
 
 
-def _series(client: Client, statement: str) -> Iterator[Series]:
-    """The tables of an answer. Raises ShellError with the server's reason."""
+def _query(client: Client, statement: str) -> Response:
+    """Return the response to a statement. Raises ShellError with the server's reason."""
     response = retry(lambda: client.query(statement))
     error = response.first_error()
     if error is not None:
         raise ShellError(f"{statement}: {error}" + (f" {response.hint}" if response.hint else ""))
+    return response
+
+
+def _series(response: Response) -> Iterator[Series]:
     for result in response.results:
         yield from result.series

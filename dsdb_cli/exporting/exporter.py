@@ -12,6 +12,7 @@ from dsdb_cli.errors import ShellError
 from dsdb_cli.exporting.catalog import Measurement, Policy
 from dsdb_cli.exporting.point_reader import read_points
 from dsdb_cli.exporting.ranges import TimeRange, divide
+from dsdb_cli.exporting.stale_results import StaleResults
 from dsdb_cli.exporting.target import Target
 from dsdb_cli.importing.report import Report
 from dsdb_cli.server.client import Client
@@ -27,7 +28,8 @@ Task = tuple[Policy, Sequence[Measurement], Sequence[TimeRange]]
 class Exporter:
     """One export. ``open_client`` makes a further connection to the cluster."""
 
-    def __init__(self, open_client: Callable[[], Client], target: Target, report: Report) -> None:
+    def __init__(self, open_client: Callable[[], Client], target: Target, report: Report, stale: StaleResults) -> None:
+        self._stale = stale
         self._open_client = open_client
         self._target = target
         self._report = report
@@ -83,7 +85,7 @@ class Exporter:
 
         def counted() -> Iterator[Any]:
             nonlocal points
-            for batch in read_points(self._own.client, policy, bunch, span):
+            for batch in read_points(self._own.client, policy, bunch, span, self._stale):
                 if self._stopped.is_set():
                     raise ShellError("The export was ended.")
                 points += batch.num_rows

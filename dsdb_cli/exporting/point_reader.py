@@ -13,9 +13,10 @@ from urllib.parse import urlencode
 import numpy as np
 import pyarrow as pa
 
-from dsdb_cli.errors import BadAnswer, ConnectionFailed, RequestRefused
+from dsdb_cli.errors import BadAnswer, ConnectionFailed, RequestRefused, StaleResult
 from dsdb_cli.exporting.catalog import Measurement, Policy
 from dsdb_cli.exporting.ranges import TimeRange
+from dsdb_cli.exporting.stale_results import StaleResults
 from dsdb_cli.output.piece_file import PieceFile
 from dsdb_cli.server.client import Client
 from dsdb_cli.shell.command_parser import quote_identifier
@@ -23,7 +24,9 @@ from dsdb_cli.shell.command_parser import quote_identifier
 ARROW = "application/vnd.apache.arrow.stream"
 
 
-def read_points(client: Client, policy: Policy, measurements: Sequence[Measurement], span: TimeRange) -> Iterator[Any]:
+def read_points(
+    client: Client, policy: Policy, measurements: Sequence[Measurement], span: TimeRange, stale: StaleResults
+) -> Iterator[Any]:
     """Batches with the points of a range, one measurement after another, each in the order of time.
 
     All ``measurements`` have the same columns. Those of a batch are the name of the measurement, the time, the tags and
@@ -51,6 +54,11 @@ def read_points(client: Client, policy: Policy, measurements: Sequence[Measureme
         if answer.status == 200:
             raise BadAnswer(f"{client.endpoint.url} gives no Arrow streams: export from a node of this version.")
         raise RequestRefused(answer.status, _reason(text))
+    try:
+        stale.check(answer.headers.get("X-DSDB-Warning", ""))
+    except StaleResult:
+        client.close()  # The body is unread, so the connection cannot be reused.
+        raise
     return _batches(client, io.BufferedReader(PieceFile(pieces), 1 << 20))
 
 

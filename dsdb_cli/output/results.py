@@ -45,6 +45,11 @@ class Response:
         """The first value of every row, such as the names that a SHOW statement lists."""
         return [str(row[0]) for result in self.results for series in result.series for row in series.values if row]
 
+    def warnings(self) -> list[str]:
+        """Return the distinct warnings of all results."""
+        found = (text for result in self.results for level, text in result.messages if level == "warning")
+        return list(dict.fromkeys(found))
+
     def first_error(self) -> str | None:
         """The request's error, else the first statement's that has one."""
         if self.error is not None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TextIO
@@ -147,6 +148,9 @@ class Session:
         is_for_people = settings.output_format == "column" or self._out.isatty()
         for line in render(response, settings.output_format, pretty=settings.pretty):
             print(shown_lines(line) if is_for_people else line, file=self._out)
+        if settings.output_format == "csv":
+            for warning in response.warnings():
+                print(shown_lines(f"warning: {warning}"), file=sys.stderr)
         error = response.first_error()
         if error is None:
             return

@@ -13,6 +13,7 @@ from dsdb_cli.output.results import Result, Series
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.pool import ClientPool
 from dsdb_cli.server.retry import retry
+from dsdbd.errors import STALE_RESULT
 
 REQUESTS_AT_ONCE = 3
 """More would hardly be quicker, and would leave the server little for others."""
@@ -37,6 +38,7 @@ class OldServer:
             response = retry(lambda: client.query(text, database=database, retention_policy=policy, epoch="ns"))
         if response.error is not None:
             raise SourceError(f"{self.url} refuses to be read: {response.error}. {_advice(response.error)}")
+        self._reject_stale(response.warnings())
         return response.results
 
     def show(self, statement: str, database: str = "", policy: str = "") -> list[Series]:
@@ -61,9 +63,20 @@ class OldServer:
                 for document in documents(client.pieces(answer), answer.headers.get_content_type()):
                     if "error" in document:
                         raise SourceError(f"{self.url} refuses to be read: {document['error']}")
-                    yield from document["results"]
+                    for result in document["results"]:
+                        self._reject_stale(message["text"] for message in result.get("messages") or ())
+                        yield result
             except (ValueError, TypeError, KeyError) as error:
                 raise BadAnswer(f"{self.url} answers with something that is no result: {error}") from error
+
+    def _reject_stale(self, warnings: Iterable[str]) -> None:
+        """Raise SourceError if a DSDB cluster warns that a result may be out of date."""
+        for warning in warnings:
+            if STALE_RESULT in warning:
+                raise SourceError(
+                    f"{self.url} cannot be copied completely: {warning}. If its other nodes cannot be started, copy "
+                    "what it has with `dsdb export -allow-stale`."
+                )
 
     def close(self) -> None:
         """Close the connections; a later question opens another."""

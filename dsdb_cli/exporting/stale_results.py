@@ -1,0 +1,27 @@
+"""Decides what an export does if the cluster warns that a result may be out of date."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dsdb_cli.errors import StaleResult
+from dsdbd.errors import STALE_RESULT
+
+
+@dataclass(slots=True)
+class StaleResults:
+    """The stale results of one export. ``warning`` is the server's warning about one that was accepted."""
+
+    are_allowed: bool
+    warning: str = ""
+
+    def check(self, warning: str) -> None:
+        """Check the warning of a response. Raises StaleResult unless stale results are allowed."""
+        if STALE_RESULT not in warning:
+            return
+        if not self.are_allowed:
+            raise StaleResult(
+                f"The export could be incomplete: {warning}. If the other nodes cannot be started, add -allow-stale "
+                "to export what the reachable nodes have."
+            )
+        self.warning = warning
