@@ -113,3 +113,8 @@ export async function getHealth(signal) {
 export function write(database, lines, params = {}) {
   return send(`write?${new URLSearchParams({db: database, ...params})}`, {method: "POST", body: lines});
 }
+
+/** Returns the warnings in the result of one statement. */
+export function warningsOf(result) {
+  return (result.messages ?? []).filter(({level}) => level === "warning").map(({text}) => text);
+}

@@ -82,6 +82,16 @@ def test_a_query_is_typed_with_completion_and_its_address_shows_the_same_elsewhe
     page.wait_text("shards")
 
 
+def test_warning_is_shown_in_every_view(daemon: Daemon, page: Page) -> None:
+    daemon.query("CREATE DATABASE changed")
+    assert daemon.write(f'm v=1 1\nm v="on" {10**18}', db="changed").status == 204
+    for view, content in (("curves", "1 point"), ("table", "m · 1 row"), ("csv", "name,tags,time,v")):
+        page.open("about:blank")
+        page.open(daemon.url(f"/#explore?db=changed&q=SELECT+v+FROM+m&as={view}"))
+        page.wait_text(content)
+        page.wait_text("field has several types")
+
+
 def test_ten_thousand_measurements_are_found_while_typing(daemon: Daemon, page: Page) -> None:
     page.open(daemon.url("/#explore?db=many"))
     page.wait_text("The first 200. Type to find others.")

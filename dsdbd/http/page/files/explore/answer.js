@@ -8,7 +8,7 @@ import {counted, duration, timeText, wholeNumber} from "../format.js";
 import {userName} from "../login.js";
 import {renew} from "../renew.js";
 import {partOf} from "../repeat.js";
-import {query, rows} from "../server.js";
+import {query, rows, warningsOf} from "../server.js";
 import {csvView} from "./csv.js";
 import {changesNames, curlCommand, hasRange, inRange, isSelect, newestPoint} from "./influxql.js";
 import {boundsOf} from "./range.js";
@@ -28,9 +28,10 @@ export function makeAnswer(on, leaving) {
   const chart = makeChart("Answer", {height: 380, onRange: (from, to) => on.range({from, to}), signal: leaving});
   const content = h("div", {class: "content"});
   const facts = h("p", {class: "hint facts", role: "status"});
+  const warnings = h("div", {class: "warnings"});
   const details = h("div", {class: "details"});
   const element = h("section", {class: "card answer", "aria-label": "Answer", hidden: true},
-    h("div", {class: "row"}, choice, facts), content, details);
+    h("div", {class: "row"}, choice, facts), warnings, content, details);
   let running = partOf(leaving);
   let detailed = "";
 
@@ -59,6 +60,7 @@ export function makeAnswer(on, leaving) {
         ? notice("warning", "This query changes something. Read it, then press Run to carry it out.")
         : notice("error", error.message));
       facts.textContent = "";
+      showWarnings([]);
     } finally {
       if (!signal.aborted) element.removeAttribute("aria-busy");
     }
@@ -70,6 +72,7 @@ export function makeAnswer(on, leaving) {
     // Two points for each pixel are as many as can be seen.
     const points = Math.min(Math.max(Math.round((content.clientWidth || 1000) * 2), 200), MOST_POINTS);
     const results = await query(text, {...options, epoch: "ms", max_points: points});
+    showWarnings(results.flatMap(warningsOf));
     const curves = curvesOf(results);
     const series = results.flatMap((result) => result.series ?? []);
     if (!series.length) return showNothing(state, options.signal);
@@ -85,6 +88,7 @@ export function makeAnswer(on, leaving) {
 
   async function showTable(text, state, options) {
     const found = await firstRows(text, options);
+    showWarnings(found.warnings);
     if (!found.series.length) return showNothing(state, options.signal);
     // In place, so that a refresh keeps the scroll position.
     renew(content, found.isCut && notice("info", `The first ${wholeNumber(MOST_ROWS)} rows. CSV has all.`), tables(found));
@@ -92,8 +96,12 @@ export function makeAnswer(on, leaving) {
   }
 
   async function showCsv(text, state, options) {
-    put(content, await csvView(text, options));
+    put(content, await csvView(text, options, showWarnings));
     return [];
+  }
+
+  function showWarnings(texts) {
+    renew(warnings, ...[...new Set(texts)].filter(Boolean).map((text) => notice("warning", text)));
   }
 
   /** Nothing in the range: says when the newest point is, because data that was imported is often older. */

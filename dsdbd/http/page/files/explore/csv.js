@@ -5,11 +5,13 @@ import {partOf} from "../repeat.js";
 import {sendQuery} from "../server.js";
 
 const PREVIEW_CHARS = 20_000;
+const WARNING_HEADER = "X-DSDB-Warning";
 
-/** The text of the first lines, and buttons for the whole answer. */
-export async function csvView(text, {signal, ...params}) {
+/** Returns the first lines, with buttons for the whole response. `showWarnings` gets the warnings of each response. */
+export async function csvView(text, {signal, ...params}, showWarnings) {
   const reading = partOf(signal);
   const response = await sendQuery(text, {...params, accept: "text/csv", signal: reading.signal});
+  showWarnings([response.headers.get(WARNING_HEADER)]);
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let shown = "";
   let isWhole = false;
@@ -26,6 +28,7 @@ export async function csvView(text, {signal, ...params}) {
     save.disabled = true;
     try {
       const whole = await sendQuery(text, {...params, read_only: "true", accept: "text/csv", signal});
+      showWarnings([whole.headers.get(WARNING_HEADER)]);
       const url = URL.createObjectURL(await whole.blob());
       h("a", {href: url, download: "dsdb.csv"}).click();
       setTimeout(() => URL.revokeObjectURL(url), 60_000);

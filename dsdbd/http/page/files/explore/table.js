@@ -3,7 +3,7 @@
 import {h} from "../dom.js";
 import {counted} from "../format.js";
 import {partOf} from "../repeat.js";
-import {ServerError, parseExact, sendQuery} from "../server.js";
+import {ServerError, parseExact, sendQuery, warningsOf} from "../server.js";
 
 export const MOST_ROWS = 1000;
 
@@ -15,10 +15,12 @@ export async function firstRows(text, {signal, ...params}) {
   const reading = partOf(signal);
   const response = await sendQuery(text, {...params, chunked: "true", chunk_size: MOST_ROWS + 1, signal: reading.signal});
   const series = [];
+  const warnings = [];
   let count = 0;
   for await (const line of lines(response)) {
     for (const result of parseExact(line).results) {
       if (result.error) throw new ServerError(200, result.error);
+      warnings.push(...warningsOf(result));
       for (const one of result.series ?? []) {
         const values = (one.values ?? []).slice(0, MOST_ROWS - count);
         const isMore = values.length < (one.values ?? []).length;
@@ -26,12 +28,12 @@ export async function firstRows(text, {signal, ...params}) {
         add(series, {...one, values, statement: result.statement_id});
         if (isMore) {
           reading.abort();
-          return {series, count, isCut: true};
+          return {series, count, warnings, isCut: true};
         }
       }
     }
   }
-  return {series, count, isCut: false};
+  return {series, count, warnings, isCut: false};
 }
 
 function add(series, next) {
