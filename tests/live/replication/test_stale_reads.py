@@ -4,13 +4,25 @@ from __future__ import annotations
 
 import http.client
 import json
+import shutil
 import time
 import urllib.request
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 
+import dsdb
 import pytest
 
+from dsdb_cli.errors import StaleResult
+from dsdb_cli.exporting.catalog import read_catalog
+from dsdb_cli.exporting.point_reader import ARROW, read_points
+from dsdb_cli.exporting.ranges import TimeRange
+from dsdb_cli.exporting.stale_results import StaleResults
+from dsdb_cli.server.client import Client
+from dsdb_cli.server.endpoint import Endpoint
+from tests.live.cluster.test_older_copies import accept_loss
+from tests.live.cluster.test_older_copies import dsdb as run_dsdb
 from tests.live.daemons import Cluster, Daemon, request, wait_until
 
 pytestmark = pytest.mark.slow
@@ -44,15 +56,21 @@ def start_nodes(cluster: Cluster, replicas: int = 3) -> list[Daemon]:
     return [meta, *owners]
 
 
-def test_stale_replica_is_repaired_first_or_reported(cluster: Cluster) -> None:
+def start_stale_replica(cluster: Cluster) -> list[Daemon]:
+    """Return three owners. The first has one of two points of each measurement, and the other two are down."""
     _, stale, current, lost = start_nodes(cluster)
     write(stale, 1, "all")
     stale.kill()
     write(current, 2, "quorum", "\nz v=1 2")
     current.kill()
     lost.kill()
-
     stale.start()
+    wait_until(lambda: "series" in json.dumps(stale.query("SELECT v FROM m0", db="d")), "the storage is open")
+    return [stale, current, lost]
+
+
+def test_stale_replica_is_repaired_first_or_reported(cluster: Cluster) -> None:
+    stale, current, _ = start_stale_replica(cluster)
     for count in (count_by_influxql, count_by_sql):
         found, warning = count(stale, "m39")
         assert found == 1 and WARNING in warning
@@ -67,6 +85,63 @@ def test_stale_replica_is_repaired_first_or_reported(cluster: Cluster) -> None:
     for read in ((count_by_influxql, stale, "m39"), (count_by_sql, stale, "m38"), (count_by_influxql, current, "m37")):
         wait_until(partial(is_complete, *read), "the replica is repaired", 60)
     wait_until(lambda: ["z"] in stale.rows("SHOW MEASUREMENTS", db="d"), "the new measurement is listed", 60)
+
+
+def test_every_format_and_client_reports_a_stale_result(cluster: Cluster) -> None:
+    stale, *_ = start_stale_replica(cluster)
+    for accept in ("text/csv", ARROW):
+        for chunked in ("false", "true"):
+            url = stale.url("/query", db="d", q="SELECT v FROM m0", chunked=chunked)
+            assert WARNING in request("GET", url, headers={"Accept": accept}).headers["X-DSDB-Warning"]
+
+    # The first statement sends the headers, so the second cannot add a warning.
+    url = stale.url("/query", db="d", q="SHOW DATABASES; SELECT v FROM m0", chunked="true")
+    with pytest.raises(http.client.IncompleteRead):
+        request("GET", url, headers={"Accept": "text/csv"})
+
+    for language in ("-execute", "-sql"):
+        shell = run_dsdb(stale, f"dsdb -database d -format csv {language} 'SELECT v FROM m0'")
+        assert WARNING in shell.stderr and WARNING not in shell.stdout
+
+    with dsdb.connect(stale.address, database="d") as client, pytest.warns(UserWarning, match=WARNING):
+        client.influxql("SELECT v FROM m0")
+
+
+def test_stale_replica_is_exported_only_on_request(cluster: Cluster, tmp_path: Path) -> None:
+    stale, *_ = start_stale_replica(cluster)
+    target = tmp_path / "d.lp"
+    rejected = run_dsdb(stale, f"dsdb export {target}")
+    assert rejected.returncode == 1 and "-allow-stale" in rejected.stderr and not target.exists()
+    allowed = run_dsdb(stale, f"dsdb export -allow-stale {target}")
+    assert allowed.returncode == 0 and "may be incomplete" in allowed.stderr
+    assert "m0 v=1 1\n" in target.read_text()
+
+    # A replica can also become stale after the export has listed the measurements.
+    client = Client(Endpoint(stale.host, stale.http_port))
+    (policy,) = read_catalog(client, "d", "", StaleResults(are_allowed=True))
+    with pytest.raises(StaleResult):
+        read_points(client, policy, policy.measurements[:1], TimeRange(0, 10), StaleResults(are_allowed=False))
+
+    copied = run_dsdb(cluster.add().start(), f"dsdb import http://{stale.address}")
+    assert copied.returncode == 1 and WARNING in copied.stderr
+
+
+def test_lost_disk_is_not_refilled_from_a_stale_replica_alone(cluster: Cluster) -> None:
+    stale, current, lost = start_stale_replica(cluster)
+    for name in ("data", "wal"):
+        shutil.rmtree(lost.root / name)
+    accept_loss(lost)
+    for node in (stale, lost):
+        node.kill()
+        node.settings = {**SETTINGS, "anti-entropy": [], "transfer": ['retry-interval = "100ms"']}
+        node.start()
+    wait_until(lambda: "compared with 1 of its 2 owners, 2 are needed" in lost.log, "the new replica waits", 60)
+    assert WARNING in count_by_influxql(lost, "m0")[1]
+
+    current.start()
+    wait_until(lambda: "shard copy complete" in lost.log, "the new replica is an owner", 60)
+    current.kill()
+    wait_until(lambda: count_by_influxql(lost, "m0") == (2, ""), "the other two owners have both points", 60)
 
 
 @pytest.mark.parametrize("route", ["/query", "/sql"])
