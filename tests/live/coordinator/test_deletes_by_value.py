@@ -113,6 +113,8 @@ def test_every_node_accepts_a_new_type_as_soon_as_the_last_value_is_deleted(db: 
     db.write("m other=1 0")
     for value, wrong in (("1", '"a"'), ('"a"', "1"), ("true", '"a"'), ("1", "true")):
         db.write(f"m v={value} 1")
+        # This linearizable read also makes every node learn of the new type.
+        assert len(db.rows("SELECT v FROM m")) == 1
         for _ in db.nodes:
             db.write(f"m v={wrong} 2", status=400)
         for _ in db.nodes:
