@@ -271,6 +271,10 @@ class Daemon:
         """Number of requests of a route that the node has answered."""
         return int(self.metric("dsdb_http_requests_total", route=route))
 
+    def wait_down(self, peer: Daemon) -> None:
+        """Wait until this node knows that a peer is down. Before that, a write to the peer has an unknown outcome."""
+        wait_until(lambda: f"{peer.address} is down" in self.get("/health").body.decode(), f"{peer.address} is down")
+
     def is_leader(self) -> bool:
         try:
             leader = self.status()["leader"]

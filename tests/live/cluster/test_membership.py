@@ -238,7 +238,7 @@ def test_dropping_a_vote_that_is_needed_is_refused(cluster: Cluster) -> None:
     leader = cluster.leader()
     dead, alive = (daemon for daemon in cluster.daemons if daemon is not leader)
     dead.kill()
-    wait_until(lambda: f"{dead.address} is down" in leader.get("/health").body.decode(), "the leader notices the crash")
+    leader.wait_down(dead)
     needed, lost = meta_id(cluster, alive), meta_id(cluster, dead)
 
     def refused() -> str:
@@ -265,7 +265,7 @@ def test_concurrent_drops_leave_a_majority_that_is_up(cluster: Cluster) -> None:
     dead, *others = (daemon for daemon in cluster.daemons if daemon is not leader)
     statements = [f"DROP META SERVER {meta_id(cluster, daemon)}" for daemon in others]
     dead.kill()
-    wait_until(lambda: f"{dead.address} is down" in leader.get("/health").body.decode(), "the leader notices the crash")
+    leader.wait_down(dead)
     with ThreadPoolExecutor(3) as pool:
         results = [str(document) for document in pool.map(leader.query, statements)]
     # All three are safe if the leader has taken the vote of the dead node between two of them.

@@ -202,6 +202,7 @@ def test_nothing_stored_and_retry(nodes: list[Daemon]) -> None:
     third.kill()
     lines = [f"m,host=h{number} v=2 2" for number in range(60)]
     try:
+        first.wait_down(third)
         answers = {line: first.write(line, db="lone") for line in lines}
         failed = [line for line, answer in answers.items() if answer.status != 204]
         assert failed, "a third of the series is of the node that is gone"

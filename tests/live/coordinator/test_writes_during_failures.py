@@ -90,6 +90,7 @@ def test_shard_whose_only_owner_is_down_refuses_by_name(cluster: Cluster) -> Non
         assert (answer.status, answer.json["code"]) == (503, "shard_unavailable")
         assert answer.json["error"].startswith(f"shard {lost} of d cannot be read: ")
         assert "Retry-After" in answer.headers
+    others[0].wait_down(victim)
     stored, refused = [], []
     for number in range(30, 60):
         answer = others[0].write(f"cpu,host=h{number} value={number} {number}", db="d")

@@ -57,6 +57,7 @@ def test_a_write_at_level_any_needs_no_owner_and_its_hint_survives_a_crash(clust
     away = next(node for node in nodes if not node.is_leader())
     first = next(node for node in nodes if node is not away)
     away.kill()
+    first.wait_down(away)
     answers = {
         number: (
             first.write(f"cpu,host=h{number} value={100 + number} {number}", db="d", consistency="one").status,
