@@ -59,17 +59,17 @@ class BadAnswer(ShellError):
     code = "bad_answer"
 
 
+class NeedsTls(BadAnswer):
+    """The server speaks TLS, and was asked without."""
+
+    code = "needs_tls"
+
+
 class StaleResult(ShellError):
     """The server warned that a result may be out of date."""
 
     code = "stale_result"
     retryable = True
-
-
-class NeedsTls(BadAnswer):
-    """The server speaks TLS, and was asked without."""
-
-    code = "needs_tls"
 
 
 class RequestRefused(ShellError):

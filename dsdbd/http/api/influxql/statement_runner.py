@@ -67,10 +67,11 @@ class StatementRunner:
                 context.cancelled.check()
                 series = await self.execute(request, statement, context)
                 deprecated = needs_post(statement, context) if request.method == "GET" else None
-                texts = [options.message(), "" if deprecated is None else _deprecation(deprecated)]
+                warning = options.message()
+                texts = [warning, "" if deprecated is None else _deprecation(deprecated)]
                 begun = options.answer_begun = True
                 messages = tuple(("warning", text) for text in texts if text)
-                yield ResultBegin(number, messages, _chunking(statement), bool(options.missing), options.message())
+                yield ResultBegin(number, messages, _chunking(statement), bool(options.missing), warning)
                 if isinstance(series, AsyncGenerator):
                     async with contextlib.aclosing(series):
                         async for part in series:
