@@ -94,6 +94,10 @@ class Countable(Protocol):
         """The totals of each measurement that was read."""
         ...
 
+    def totals_before(self, position: str) -> Iterator[Total]:
+        """Return the totals of the values that an import has copied when it reaches ``position``."""
+        ...
+
 
 class SourceError(ShellError):
     """The input as a whole cannot be read; the message names the file, the cause and what to do."""

@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 
-from dsdb_cli.importing.source import Total
+from dsdb_cli.importing.source import Countable, Total
 from dsdb_cli.output.results import Result, Series
 from dsdb_cli.output.table import join_cells, padded_rows
 from dsdb_cli.server.client import Client
@@ -97,6 +97,11 @@ def totals_here(client: Client, there: Sequence[Total]) -> list[tuple[int, float
         for each in result.series:
             series[each.name].append(each)
     return [add_up([Result(found)]) for found in series.values()]
+
+
+def holds_earlier_part(client: Client, source: Countable, position: str) -> bool:
+    """Return whether the cluster still has all values that an interrupted import copied before ``position``."""
+    return all(totals_here(client, [total])[0][0] >= total.count for total in source.totals_before(position))
 
 
 def compare(client: Client, totals: Iterable[Total]) -> tuple[list[str], int]:

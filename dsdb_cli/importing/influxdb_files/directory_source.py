@@ -123,6 +123,15 @@ class DirectorySource:
             deque(self.read(), maxlen=0)
         return self._tally.totals()
 
+    def totals_before(self, position: str) -> Iterator[Total]:
+        """Return the totals of the values that an import has copied when it reaches ``position``."""
+        end = _Place(*json.loads(position))
+        self._now_ns = end.now_ns
+        for item in self.read():
+            if isinstance(item, Points) and _Place(*json.loads(item.position)) >= end:
+                break
+        return self._tally.totals()
+
     def _new_remarks(self) -> Iterator[Mistake | Note]:
         remarks, self._remarks = self._remarks, []
         yield from remarks

@@ -121,6 +121,24 @@ class RunningServer:
                 yield Total(policy.database, policy.name, measurement.name, count_there, total, tuple(spans))
         self._server.close()
 
+    def totals_before(self, position: str) -> Iterator[Total]:
+        """Return the totals of the values that an import has copied when it reaches ``position``."""
+        begun = json.loads(position)
+        span, (name, time_ns) = Span(*begun["span"]), begun["done"]
+        for database in self._databases():
+            for policy in self._measure(database):
+                is_last = [policy.database, policy.name] == begun["policy"]
+                for measurement in policy.measurements:
+                    end_ns = span.end_ns if measurement.name < name else time_ns
+                    end_ns = span.start_ns if measurement.name > name else end_ns
+                    wanted = Span(MIN_TIME_NS, min(begun["end"], end_ns if is_last else MAX_TIME_NS))
+                    if shards := spans_of_shards(policy.shards, wanted):
+                        spans = tuple(_spans(measurement, shards))
+                        count, total = add_up(one for part in spans for one in self._count(policy, measurement, part))
+                        yield Total(policy.database, policy.name, measurement.name, count, total, spans)
+                if is_last:
+                    return
+
     def _count(self, policy: _Policy, measurement: Measurement, span: Span) -> list[Result]:
         return self._server.ask(statements(policy.database, policy.name, [measurement.name], [span]))
 
