@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
 from dsdb_cli.commands.export_options import ExportOptions, parse_export
@@ -33,12 +34,14 @@ Writes all points of the cluster, or some, to TARGET, which gets its name when i
   -from 'time', -to 'time'    from this time up to, not including, that one: 2026-01-31, 2026-01-31T12:00:00Z, or 30d
                               for 30 days ago
   -overwrite                  replace a file that exists
+  -no-escape                  in CSV, do not put an apostrophe before strings that a spreadsheet would evaluate
   -allow-stale                also export replicas that may have missed writes, if their other owners are unreachable
   -host, -port, -username, -password, -ssl, -unsafeSsl
                               any node of the cluster, as for the shell
 
-Exit status: 0 everything is written, 1 it failed and TARGET does not exist, 2 wrong command line.
+Exit status: 0 success, 1 failure or an incomplete export, 2 invalid command line.
 """
+_MAX_REPORTED_CAUSES = 20
 
 
 def run_export(words: Sequence[str], environ: Mapping[str, str]) -> int:
@@ -51,16 +54,24 @@ def run_export(words: Sequence[str], environ: Mapping[str, str]) -> int:
     report, stale = Report(), StaleResults(options.allow_stale)
     try:
         with _target(options) as target:
-            policies = read_catalog(client, options.database, options.policy, stale)
+            catalog = read_catalog(client, options.database, options.policy, stale)
             exporter = Exporter(lambda: Client(client.endpoint, client.credentials), target, report, stale)
-            points = exporter.export(policies, options.whole)
+            points = exporter.export(catalog, options.whole)
     finally:
         client.close()
-    measurements = sum(len(policy.measurements) for policy in policies)
+    measurements = sum(len(policy.measurements) for policies in catalog.values() for policy in policies)
+    skipped = target.skipped if isinstance(target, LineFile) else Counter()
+    points -= skipped.total()
     report.say(f"{options.target}: {points:,} points of {measurements:,} measurements are written.")
     if stale.warning:
         report.say(f"The export may be incomplete: {stale.warning}.")
-    return 0
+    for cause, count in skipped.most_common(_MAX_REPORTED_CAUSES):
+        report.say(f"{count:,} points are not exported: {cause}.")
+    if skipped:
+        report.say(
+            f"The export is missing {skipped.total():,} points. Use -format parquet or dsdb backup to save them."
+        )
+    return 1 if skipped else 0
 
 
 @contextlib.contextmanager
@@ -70,4 +81,8 @@ def _target(options: ExportOptions) -> Iterator[Target]:
             yield LineFile(file, packed=options.target.endswith(".gz"))
     else:
         with new_directory(options.target) as directory:
-            yield ParquetFiles(directory) if options.output_format == "parquet" else CsvFiles(directory)
+            yield (
+                ParquetFiles(directory)
+                if options.output_format == "parquet"
+                else CsvFiles(directory, escaped=options.escape_formulas)
+            )

@@ -21,6 +21,7 @@ EXPORT_FLAGS: Mapping[str, Kind] = {
     "to": Kind.TEXT,
     "overwrite": Kind.SWITCH,
     "allow-stale": Kind.SWITCH,
+    "no-escape": Kind.SWITCH,
 }
 FORMATS = ("lines", "csv", "parquet")
 
@@ -37,6 +38,7 @@ class ExportOptions:
     whole: TimeRange
     overwrite: bool
     allow_stale: bool
+    escape_formulas: bool
     show_help: bool
 
 
@@ -57,6 +59,8 @@ def parse_export(words: Sequence[str], environ: Mapping[str, str]) -> ExportOpti
     output_format = parsed.text("format", "lines")
     if output_format not in FORMATS:
         raise UsageError(f'invalid value "{output_format}" for flag -format: it takes {", ".join(FORMATS)}')
+    if parsed.switch("no-escape") and output_format != "csv":
+        raise UsageError("-no-escape applies only to -format csv")
     now_ns = time.time_ns()
     first, last = parsed.text("from"), parsed.text("to")
     return ExportOptions(
@@ -71,5 +75,6 @@ def parse_export(words: Sequence[str], environ: Mapping[str, str]) -> ExportOpti
         ),
         overwrite=parsed.switch("overwrite"),
         allow_stale=parsed.switch("allow-stale"),
+        escape_formulas=not parsed.switch("no-escape"),
         show_help=show_help,
     )

@@ -1,7 +1,7 @@
-"""`dsdb export`: writes what the cluster holds as files that other programs read.
+"""`dsdb export`: writes the points of a cluster to files that other programs can read.
 
-``catalog`` asks for databases, policies, shard groups and columns; ``ranges`` divides a measurement into ranges of time
-that are read by one request each; ``point_reader`` reads them as Arrow record batches. A target (``line_file``,
-``parquet_files``, ``csv_files``) writes these, and ``exporter`` does several ranges at a time. The result gets its name
-when it is complete (``target_path``).
+``catalog`` queries the databases, retention policies, shard groups and columns. ``ranges`` splits a measurement into
+time ranges of one request each, and ``point_reader`` reads them as Arrow record batches. A target (``line_file``,
+``parquet_files``, ``csv_files``) writes the batches, and ``exporter`` processes several ranges concurrently. The result
+gets its final name when it is complete (``target_path``). ``dsdb_cli.importing.exports`` reads Parquet and CSV exports.
 """

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from decimal import Decimal
 
 from dsdb_cli.errors import ShellError
-from dsdb_cli.exporting.ranges import TimeRange
+from dsdb_cli.exporting.ranges import TimeRange, periods_of
 from dsdb_cli.exporting.stale_results import StaleResults
+from dsdb_cli.importing.exports.manifest import Period, create_statement
 from dsdb_cli.output.results import Response, Series
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
 from dsdb_cli.shell.command_parser import quote_identifier
-from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, parse_time
+from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, PRECISION_NS, parse_time
 
 _INTERNAL = "_internal"
 _SHOW_GROUPS = "SHOW SHARD GROUPS"
@@ -41,52 +44,93 @@ class Measurement:
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """A retention policy; ``options`` are the words behind its name in CREATE RETENTION POLICY."""
+    """A retention policy. ``options`` are the clauses of CREATE RETENTION POLICY."""
 
     database: str
     name: str
     options: str
     is_default: bool
-    groups: Sequence[TimeRange] = field(repr=False)
-    measurements: Sequence[Measurement] = field(repr=False)
+    shard_duration_ns: int
+    groups: Sequence[TimeRange] = field(default=(), repr=False)
+    measurements: Sequence[Measurement] = field(default=(), repr=False)
 
     @property
     def definition(self) -> str:
-        """The statement that makes it, and its database with the default policy."""
-        database, name = quote_identifier(self.database), quote_identifier(self.name)
-        if self.is_default:
-            return f"CREATE DATABASE {database} WITH {self.options} NAME {name}"
-        return f"CREATE RETENTION POLICY {name} ON {database} {self.options}"
+        """The statement that creates the retention policy. For the default one, it also creates the database."""
+        return create_statement(self.database, self.name, self.options, is_default=self.is_default)
+
+    @property
+    def periods(self) -> Sequence[Period]:
+        """The shard durations that an import must use to keep the types of a field separate; usually none."""
+        types_differ = any(one.types_differ for one in self.measurements)
+        return periods_of(self.groups, self.shard_duration_ns) if types_differ else ()
 
 
-def read_catalog(client: Client, database: str, policy: str, stale: StaleResults) -> list[Policy]:
-    """Every policy of every database, or those with these names. Raises ShellError for a name that there is not."""
+Catalog = Mapping[str, Sequence[Policy]]
+"""The retention policies of each database, starting with the default one."""
+
+
+def read_catalog(client: Client, database: str, policy: str, stale: StaleResults) -> Catalog:
+    """Return all databases and retention policies, or those with the given names. Raises ShellError.
+
+    The default retention policy is part of a database's definition, so it is included, without its points, even if
+    another one is selected.
+    """
     databases = [row[0] for row in _rows(client, "SHOW DATABASES")]
     if database and database not in databases:
         raise ShellError(f'There is no database "{database}": SHOW DATABASES lists them.')
     groups = _shard_groups(client)
-    found = []
+    catalog = {}
     for owner in [database] if database else [name for name in databases if name != _INTERNAL]:
-        for name, duration, shard_duration, replicas, is_default in _rows(
-            client, f"SHOW RETENTION POLICIES ON {quote_identifier(owner)}"
-        ):
-            if policy in ("", name):
-                options = (
-                    f"DURATION {'INF' if duration == '0s' else duration} REPLICATION {replicas} "
-                    f"SHARD DURATION {shard_duration}"
-                )
-                own = [_ALWAYS] if groups is None else groups.get((owner, name), [])
-                measurements = list(_measurements(client, owner, name, stale)) if own else ()
-                changed = next((one.name for one in measurements if one.types_differ and groups is None), "")
-                if changed:
-                    raise ShellError(
-                        f"{changed} has fields whose type has changed: only an administrator can export them, who may "
-                        "see in which shards."
-                    )
-                found.append(Policy(owner, name, options, bool(is_default), own, measurements))
-    if not found and policy:
+        policies = _policies(client, owner)
+        if not policy or any(one.name == policy for one in policies):
+            catalog[owner] = [
+                _with_contents(client, one, groups, stale) if policy in ("", one.name) else one
+                for one in policies
+                if one.is_default or policy in ("", one.name)
+            ]
+    if not catalog and policy:
         raise ShellError(f'No database that is exported has a retention policy "{policy}".')
+    return catalog
+
+
+def _policies(client: Client, database: str) -> list[Policy]:
+    """Return a database's retention policies, the default one first. If it has no default, the first one is used."""
+    rows = sorted(_rows(client, f"SHOW RETENTION POLICIES ON {quote_identifier(database)}"), key=lambda row: not row[4])
+    found: list[Policy] = []
+    for name, duration, shard_duration, replicas, _, *consistency in rows:
+        options = (
+            f"DURATION {'INF' if duration == '0s' else _literal(duration)} REPLICATION {replicas} "
+            f"SHARD DURATION {_literal(shard_duration)}"
+        )
+        if any(consistency):
+            options += f" CONSISTENCY {consistency[0]}"
+        found.append(Policy(database, name, options, not found, _nanoseconds(shard_duration)))
     return found
+
+
+def _nanoseconds(duration: str) -> int:
+    """Convert a duration such as ``168h0m0.5s``."""
+    return int(sum(Decimal(number) * PRECISION_NS[unit] for number, unit in re.findall(r"([\d.]+)([hms])", duration)))
+
+
+def _literal(duration: str) -> str:
+    """Return a duration as InfluxQL accepts it, without a fraction."""
+    return f"{_nanoseconds(duration)}ns" if "." in duration else duration
+
+
+def _with_contents(
+    client: Client, policy: Policy, groups: Mapping[tuple[str, str], list[TimeRange]] | None, stale: StaleResults
+) -> Policy:
+    own = [_ALWAYS] if groups is None else groups.get((policy.database, policy.name), [])
+    measurements = list(_measurements(client, policy.database, policy.name, stale)) if own else []
+    changed = next((one.name for one in measurements if one.types_differ and groups is None), "")
+    if changed:
+        raise ShellError(
+            f"{changed} has fields whose type has changed: only an administrator can export them, because that "
+            "requires the list of shard groups."
+        )
+    return replace(policy, groups=own, measurements=measurements)
 
 
 def _shard_groups(client: Client) -> dict[tuple[str, str], list[TimeRange]] | None:

@@ -3,39 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Any
 
 import pyarrow as pa
 
 from dsdb_cli.exporting.catalog import Measurement, Policy
 from dsdb_cli.exporting.names import distinct
-
-_TYPES = {"float": pa.float64(), "integer": pa.int64(), "string": pa.string(), "boolean": pa.bool_()}
-
-
-@dataclass(frozen=True, slots=True)
-class TableColumn:
-    """A column: its name, ``role`` (tag or field), the key it has in the database, and its type."""
-
-    name: str
-    role: str
-    key: str
-    type: Any
-
-    @property
-    def field(self) -> Any:
-        """The column of a schema, with what it is as metadata."""
-        return pa.field(self.name, self.type, metadata={"dsdb.role": self.role, "dsdb.key": self.key})
+from dsdb_cli.importing.exports.manifest import ARROW_TYPES, ExportedColumn
 
 
-def columns_of(measurement: Measurement, taken: Sequence[str]) -> list[TableColumn]:
-    """Tags and fields behind the columns ``taken``. A field with several types has a column for each: ``v_string``."""
-    keys = [("tag", key, key, pa.string()) for key in measurement.tags]
+def columns_of(measurement: Measurement, taken: Sequence[str]) -> list[ExportedColumn]:
+    """Return the columns that follow ``taken``. A field with several types has a column for each: ``v_string``."""
+    keys: list[tuple[Any, str, str, Any]] = [("tag", key, key, "string") for key in measurement.tags]
     for key, types in measurement.fields:
-        keys += [("field", key, key if len(types) == 1 else f"{key}_{one}", _TYPES[one]) for one in types]
+        keys += [("field", key, key if len(types) == 1 else f"{key}_{one}", one) for one in types]
     names = distinct([name for _, _, name, _ in keys], taken)
-    return [TableColumn(name, role, key, kind) for name, (role, key, _, kind) in zip(names, keys, strict=True)]
+    return [ExportedColumn(name, role, key, kind) for name, (role, key, _, kind) in zip(names, keys, strict=True)]
+
+
+def field_of(column: ExportedColumn) -> Any:
+    """Return the Arrow field of a column, with its role and key as metadata."""
+    return pa.field(column.name, ARROW_TYPES[column.type], metadata={"dsdb.role": column.role, "dsdb.key": column.key})
 
 
 def metadata_of(policy: Policy, measurement: Measurement) -> dict[str, str]:
@@ -48,11 +36,11 @@ def metadata_of(policy: Policy, measurement: Measurement) -> dict[str, str]:
     }
 
 
-def values_of(batch: Any, measurement: Measurement, columns: Sequence[TableColumn]) -> list[Any]:
+def values_of(batch: Any, measurement: Measurement, columns: Sequence[ExportedColumn]) -> list[Any]:
     """The values of each column in a batch of the measurement."""
     keys = [("tag", key) for key in measurement.tags] + [("field", key) for key, _ in measurement.fields]
     found = dict(zip(keys, batch.columns[1:], strict=True))
-    return [_as_type(found[column.role, column.key], column.type) for column in columns]
+    return [_as_type(found[column.role, column.key], ARROW_TYPES[column.type]) for column in columns]
 
 
 def _as_type(values: Any, wanted: Any) -> Any:

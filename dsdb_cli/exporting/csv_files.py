@@ -12,21 +12,27 @@ import pyarrow.compute as pc
 from pyarrow import csv
 
 from dsdb_cli.exporting.catalog import Measurement, Policy
-from dsdb_cli.exporting.columns import columns_of, values_of
+from dsdb_cli.exporting.columns import field_of, values_of
 from dsdb_cli.exporting.measurement_files import MeasurementFiles
 from dsdb_cli.exporting.ranges import TimeRange
+from dsdbd.text.spreadsheet_cells import escape, escape_text
 
 
 class CsvFiles(MeasurementFiles):
-    """``DATABASE/POLICY/MEASUREMENT.csv`` in a directory, in the order of time.
+    """``DATABASE/POLICY/MEASUREMENT.csv`` in a directory, in time order.
 
-    A range is appended, in place of what a failed try has left.
+    Each range is appended and replaces the rows of a failed attempt. If ``escaped`` is true, strings and column names
+    that a spreadsheet would evaluate are escaped.
     """
 
     in_sequence = True
+    format = "csv"
+    suffix = ".csv"
+    reserved_columns = ("time",)
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, *, escaped: bool) -> None:
         super().__init__(directory)
+        self.escaped = escaped
         self._begins: dict[Path, tuple[TimeRange, int]] = {}
 
     def write_one(self, policy: Policy, measurement: Measurement, span: TimeRange, batches: Iterator[Any]) -> None:
@@ -34,10 +40,10 @@ class CsvFiles(MeasurementFiles):
         first = next(batches, None)
         if first is None:
             return
-        columns = columns_of(measurement, ("time",))
-        schema = pa.schema([pa.field("time", pa.string()), *(column.field for column in columns)])
-        folder = self.paths[policy.database, policy.name, measurement.name]
-        path = folder.with_name(f"{folder.name}.csv")
+        columns = self.columns(measurement)
+        fields = [field_of(one).with_name(escape_text(one.name) if self.escaped else one.name) for one in columns]
+        schema = pa.schema([pa.field("time", pa.string()), *fields])
+        path = self.paths[policy.database, policy.name, measurement.name]
         path.parent.mkdir(parents=True, exist_ok=True)
         before, size = self._begins.get(path, (span, 0))
         if before != span:
@@ -50,5 +56,7 @@ class CsvFiles(MeasurementFiles):
             with csv.CSVWriter(file, schema, write_options=options) as writer:
                 for batch in itertools.chain([first], batches):
                     times = pc.strftime(batch.column(0), "%Y-%m-%dT%H:%M:%SZ")
-                    arrays = [times, *values_of(batch, measurement, columns)]
-                    writer.write_batch(pa.RecordBatch.from_arrays(arrays, schema=schema))
+                    arrays = values_of(batch, measurement, columns)
+                    if self.escaped:
+                        arrays = [escape(one) if one.type == pa.string() else one for one in arrays]
+                    writer.write_batch(pa.RecordBatch.from_arrays([times, *arrays], schema=schema))

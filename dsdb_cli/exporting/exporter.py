@@ -9,9 +9,9 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from typing import Any
 
 from dsdb_cli.errors import ShellError
-from dsdb_cli.exporting.catalog import Measurement, Policy
+from dsdb_cli.exporting.catalog import Catalog, Measurement, Policy
 from dsdb_cli.exporting.point_reader import read_points
-from dsdb_cli.exporting.ranges import TimeRange, divide
+from dsdb_cli.exporting.ranges import TimeRange, divide, rounded_up, split
 from dsdb_cli.exporting.stale_results import StaleResults
 from dsdb_cli.exporting.target import Target
 from dsdb_cli.importing.report import Report
@@ -39,15 +39,16 @@ class Exporter:
         self._done = 0
         self._ranges = 0
 
-    def export(self, policies: Sequence[Policy], whole: TimeRange) -> int:
+    def export(self, catalog: Catalog, whole: TimeRange) -> int:
         """Write the points of ``whole``; returns their number. Raises ShellError, which ends the export."""
-        self._target.begin(policies)
-        tasks = [self._tasks(policy, whole) for policy in policies]
+        self._target.begin(catalog)
+        policies = [policy for of_database in catalog.values() for policy in of_database]
+        tasks = [self._tasks(policy, part) for policy in policies for part in split(whole, policy.periods)]
         self._ranges = sum(len(ranges) for of_policy in tasks for _, _, ranges in of_policy)
         points = 0
         pool = ThreadPoolExecutor(REQUESTS_AT_ONCE, thread_name_prefix="dsdb-export")
         try:
-            # Policy after policy: line protocol says once where the points behind a heading belong.
+            # One retention policy and period at a time, because a heading in line protocol applies to all later lines.
             for of_policy in tasks:
                 for future in as_completed([pool.submit(self._write, *task) for task in of_policy]):
                     points += future.result()
@@ -57,13 +58,15 @@ class Exporter:
             pool.shutdown(cancel_futures=True)
             for client in self._clients:
                 client.close()
+        self._target.finish()
         return points
 
     def _tasks(self, policy: Policy, whole: TimeRange) -> list[Task]:
         """What one thread does after another: a range, or all of some measurements."""
         tasks: list[Task] = []
+        groups = rounded_up(policy.groups)
         for bunch in bunched(policy.measurements, takes_parts=self._target.takes_parts):
-            ranges = divide(policy.groups, whole, len(policy.measurements), types_differ=bunch[0].types_differ)
+            ranges = divide(groups, whole, len(policy.measurements), types_differ=bunch[0].types_differ)
             if self._target.in_sequence:
                 tasks.append((policy, bunch, ranges))
             else:

@@ -4,57 +4,94 @@ from __future__ import annotations
 
 import threading
 import zlib
+from collections import Counter
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import Any, BinaryIO
 
-from dsdb_cli.exporting.catalog import Measurement, Policy
+from dsdb_cli.exporting.catalog import Catalog, Measurement, Policy
 from dsdb_cli.exporting.ranges import TimeRange
-from dsdb_cli.output.table_points import lines_of, points_of
+from dsdb_cli.importing.exports.manifest import Period
+from dsdb_cli.importing.heading_values import heading_value
+from dsdb_cli.output.table_points import exact_lines
+from dsdb_cli.shell.command_parser import quote_identifier
 
 _GZIP = 31
 _FAST = 3
 
 
 class LineFile:
-    """One file for everything. Packed, it consists of members, so that several threads pack."""
+    """One file for all points. A compressed file has many gzip members, so that several threads can compress it.
+
+    ``skipped`` counts the points that line protocol cannot express, by cause.
+    """
 
     in_sequence = False
     takes_parts = True
 
     def __init__(self, file: BinaryIO, *, packed: bool) -> None:
+        self.skipped: Counter[str] = Counter()
         self._file = file
         self._packed = packed
         self._lock = threading.Lock()
-        self._context = ("", "")
+        self._policy: Policy | None = None
+        self._periods: dict[tuple[str, str], Sequence[Period]] = {}
+        self._shard_duration_ns = 0
 
-    def begin(self, policies: Sequence[Policy]) -> None:
-        """Write the statements that make databases and policies."""
-        ordered = sorted(policies, key=lambda one: (one.database, not one.is_default))
-        self._write("\n".join(["# DDL", *(policy.definition for policy in ordered), "# DML\n"]).encode())
+    def begin(self, catalog: Catalog) -> None:
+        """Write the statements that create the databases and retention policies."""
+        statements = []
+        for database, policies in sorted(catalog.items()):
+            if not policies:
+                statements.append(f"CREATE DATABASE {quote_identifier(database)}")
+            for policy in policies:
+                self._periods[database, policy.name] = policy.periods
+                statements.append(policy.definition)
+                options, has_consistency, _ = policy.options.partition(" CONSISTENCY ")
+                if has_consistency:  # InfluxDB rejects the first statement, and the second has no effect in DSDB.
+                    statements.append(replace(policy, options=options).definition)
+        self._file.write(self._encoded("\n".join(["# DDL", *statements, "# DML\n"]).encode()))
 
     def write(
         self, policy: Policy, measurements: Sequence[Measurement], span: TimeRange, batches: Iterable[Any]
     ) -> None:
-        """Write a range. One that is repeated has some points twice, which is the same as once."""
-        del span
+        """Write a range. If it is retried, some points appear twice, which does not change the imported data."""
         keys = [key for key, _ in measurements[0].fields]
         tag_keys = measurements[0].tags
+        earlier = [one for one in self._periods[policy.database, policy.name] if one.start_ns <= span.start]
+        shard_duration_ns = earlier[-1].shard_duration_ns if earlier else policy.shard_duration_ns
+        skipped: Counter[str] = Counter()
         for batch in batches:
             names, times, *columns = batch.columns
             tags = dict(zip(tag_keys, columns[: len(tag_keys)], strict=True))
-            fields = dict(zip(keys, columns[len(tag_keys) :], strict=True))
-            points = points_of(names, tags, times.view("int64"), fields)
-            self._write(lines_of(points)[0], (policy.database, policy.name))
-
-    def _write(self, text: bytes, context: tuple[str, str] | None = None) -> None:
-        packed = _pack(text) if self._packed else text
+            fields = list(zip(keys, columns[len(tag_keys) :], strict=True))
+            lines = exact_lines(names, tags, times.view("int64"), fields)
+            skipped.update(lines.skipped)
+            body = self._encoded(lines.body)
+            with self._lock:
+                self._enter(policy, shard_duration_ns)
+                self._file.write(body)
         with self._lock:
-            if context is not None and context != self._context:
-                heading = f"# CONTEXT-DATABASE: {context[0]}\n# CONTEXT-RETENTION-POLICY: {context[1]}\n".encode()
-                self._file.write(_pack(heading) if self._packed else heading)
-                self._context = context
-            self._file.write(packed)
+            self.skipped += skipped
 
+    def finish(self) -> None:
+        """Restore the shard duration of the last retention policy."""
+        if self._policy is not None:
+            self._enter(self._policy, self._policy.shard_duration_ns)
 
-def _pack(text: bytes) -> bytes:
-    return zlib.compress(text, _FAST, wbits=_GZIP)
+    def _enter(self, policy: Policy, shard_duration_ns: int) -> None:
+        """Write the headings for the following points, if they differ from the current ones."""
+        headings = ""
+        if policy is not self._policy:
+            self.finish()
+            self._policy, self._shard_duration_ns = policy, policy.shard_duration_ns
+            headings = f"# CONTEXT-DATABASE: {heading_value(policy.database)}\n"
+            headings += f"# CONTEXT-RETENTION-POLICY: {heading_value(policy.name)}\n"
+        if shard_duration_ns != self._shard_duration_ns:
+            self._shard_duration_ns = shard_duration_ns
+            headings += f"# CONTEXT-SHARD-DURATION: {shard_duration_ns}ns\n"
+        if headings:
+            self._file.write(self._encoded(headings.encode()))
+
+    def _encoded(self, text: bytes) -> bytes:
+        return zlib.compress(text, _FAST, wbits=_GZIP) if self._packed else text

@@ -1,31 +1,56 @@
-"""What targets with files for each measurement share: where these lie, and which rows are whose."""
+"""The base class of targets that have files for each measurement: their paths, and the manifest of each database."""
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
-from dsdb_cli.exporting.catalog import Measurement, Policy
+import msgspec
+
+from dsdb_cli.exporting.catalog import Catalog, Measurement, Policy
+from dsdb_cli.exporting.columns import columns_of
 from dsdb_cli.exporting.names import distinct, file_name
 from dsdb_cli.exporting.point_reader import by_name
 from dsdb_cli.exporting.ranges import TimeRange
+from dsdb_cli.importing.exports.manifest import FILE_NAME, ExportedColumn, ExportedMeasurement, ExportedPolicy, Manifest
 
 
 class MeasurementFiles(ABC):
-    """A target with files for each measurement, in a directory. ``paths``: as ``measurement_paths`` gives them."""
+    """A directory with files for each measurement.
+
+    ``paths`` has the file or directory of each measurement, by database, retention policy and measurement. Its name
+    ends with ``suffix``. Tags and fields cannot use the names in ``reserved_columns``.
+    """
 
     in_sequence: bool
+    format: Literal["csv", "parquet"]
+    suffix: str
+    reserved_columns: Sequence[str]
     takes_parts = False
+    escaped = False
 
     def __init__(self, directory: Path) -> None:
         self.paths: dict[tuple[str, str, str], Path] = {}
         self._directory = directory
+        self._catalog: Catalog = {}
+        self._databases: dict[str, Path] = {}
+        self._policies: dict[tuple[str, str], Path] = {}
+        self._points: dict[tuple[str, str, str], dict[TimeRange, int]] = defaultdict(dict)
 
-    def begin(self, policies: Sequence[Policy]) -> None:
+    def begin(self, catalog: Catalog) -> None:
         """Choose the paths."""
-        self.paths = measurement_paths(self._directory, policies)
+        self._catalog = catalog
+        self._databases = _paths(self._directory, sorted(catalog))
+        for database, policies in catalog.items():
+            for policy, folder in zip(
+                policies, _paths(self._databases[database], [one.name for one in policies]).values(), strict=True
+            ):
+                self._policies[database, policy.name] = folder
+                for name, path in _paths(folder, [one.name for one in policy.measurements]).items():
+                    self.paths[database, policy.name, name] = path.with_name(path.name + self.suffix)
 
     def write(
         self, policy: Policy, measurements: Sequence[Measurement], span: TimeRange, batches: Iterable[Any]
@@ -33,21 +58,44 @@ class MeasurementFiles(ABC):
         """Write a range of some measurements."""
         alike = {one.name: one for one in measurements}
         for name, own in by_name(batches):
-            self.write_one(policy, alike[name], span, own)
+            self.write_one(
+                policy, alike[name], span, _counted(own, self._points[policy.database, policy.name, name], span)
+            )
 
     @abstractmethod
     def write_one(self, policy: Policy, measurement: Measurement, span: TimeRange, batches: Iterator[Any]) -> None:
         """Write the rows of one measurement in a range."""
 
+    def columns(self, measurement: Measurement) -> list[ExportedColumn]:
+        """Return the tag and field columns of a measurement."""
+        return columns_of(measurement, self.reserved_columns)
 
-def measurement_paths(directory: Path, policies: Sequence[Policy]) -> dict[tuple[str, str, str], Path]:
-    """A path for each measurement, by database, policy and measurement."""
-    paths = {}
-    databases = sorted({policy.database for policy in policies})
-    for database, database_name in zip(databases, distinct(map(file_name, databases)), strict=True):
-        own = [policy for policy in policies if policy.database == database]
-        for policy, policy_name in zip(own, distinct(file_name(one.name) for one in own), strict=True):
-            names = distinct(file_name(one.name) for one in policy.measurements)
-            for measurement, name in zip(policy.measurements, names, strict=True):
-                paths[database, policy.name, measurement.name] = directory / database_name / policy_name / name
-    return paths
+    def finish(self) -> None:
+        """Write the manifests."""
+        for database, folder in self._databases.items():
+            policies = tuple(map(self._described, self._catalog[database]))
+            manifest = Manifest(1, self.format, database, self.escaped, policies)
+            folder.mkdir(exist_ok=True)
+            (folder / FILE_NAME).write_bytes(msgspec.json.encode(manifest) + b"\n")
+
+    def _described(self, policy: Policy) -> ExportedPolicy:
+        directory, measurements = self._policies[policy.database, policy.name].name, []
+        for one in policy.measurements:
+            key = policy.database, policy.name, one.name
+            if points := sum(self._points[key].values()):
+                path = f"{directory}/{self.paths[key].name}"
+                measurements.append(ExportedMeasurement(one.name, path, points, tuple(self.columns(one))))
+        periods = tuple(policy.periods)
+        return ExportedPolicy(policy.name, policy.options, policy.is_default, periods, directory, tuple(measurements))
+
+
+def _paths(directory: Path, names: Sequence[str]) -> dict[str, Path]:
+    return {name: directory / file for name, file in zip(names, distinct(map(file_name, names)), strict=True)}
+
+
+def _counted(batches: Iterable[Any], points: dict[TimeRange, int], span: TimeRange) -> Iterator[Any]:
+    """Yield the batches and record their number of rows, which replaces the count of a failed attempt."""
+    points[span] = 0
+    for batch in batches:
+        points[span] += batch.num_rows
+        yield batch

@@ -12,7 +12,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 
 from dsdb_cli.exporting.catalog import Measurement, Policy
-from dsdb_cli.exporting.columns import columns_of, metadata_of, values_of
+from dsdb_cli.exporting.columns import field_of, metadata_of, values_of
 from dsdb_cli.exporting.measurement_files import MeasurementFiles
 from dsdb_cli.exporting.ranges import TimeRange
 
@@ -34,11 +34,14 @@ class ParquetFiles(MeasurementFiles):
     """
 
     in_sequence = False
+    format = "parquet"
+    suffix = ""
+    reserved_columns = ("time", "_ns", DAY)
 
     def write_one(self, policy: Policy, measurement: Measurement, span: TimeRange, batches: Iterator[Any]) -> None:
         """Write the rows of one measurement in a range."""
-        columns = columns_of(measurement, ("time", "_ns", DAY))
-        schema = pa.schema([*_TIME_COLUMNS, *(column.field for column in columns)], metadata_of(policy, measurement))
+        columns = self.columns(measurement)
+        schema = pa.schema([*_TIME_COLUMNS, *map(field_of, columns)], metadata_of(policy, measurement))
         directory = self.paths[policy.database, policy.name, measurement.name]
         file: DayFile | None = None
         try:

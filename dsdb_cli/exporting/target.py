@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, Protocol
 
-from dsdb_cli.exporting.catalog import Measurement, Policy
+from dsdb_cli.exporting.catalog import Catalog, Measurement, Policy
 from dsdb_cli.exporting.ranges import TimeRange
 
 
@@ -19,8 +19,12 @@ class Target(Protocol):
     in_sequence: bool
     takes_parts: bool
 
-    def begin(self, policies: Sequence[Policy]) -> None:
-        """Write what stands before all points."""
+    def begin(self, catalog: Catalog) -> None:
+        """Write everything that precedes the points."""
+        ...
+
+    def finish(self) -> None:
+        """Write everything that follows the points."""
         ...
 
     def write(

@@ -7,36 +7,53 @@ import re
 from dsdb_cli.importing.source import Mistake, Note
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
+from dsdb_cli.shell.command_parser import quote_identifier
 from dsdb_cli.shell.history import holds_secret
 
 _NAME = r'("(?:\\.|[^"\\])+"|[^\s";]+)'
 _WITH_POLICY = re.compile(
     rf"\s*CREATE\s+DATABASE\s+{_NAME}\s+WITH(?:\s+DURATION\s+(\w+))?(?:\s+REPLICATION\s+(\d+))?"
-    rf"(?:\s+SHARD\s+DURATION\s+(\w+))?\s+NAME\s+{_NAME}\s*+;?\s*",
+    rf"(?:\s+SHARD\s+DURATION\s+(\w+))?(\s+CONSISTENCY\s+\w+)?\s+NAME\s+{_NAME}\s*+;?\s*",
     re.IGNORECASE,
 )
 _POLICY = re.compile(rf"(CREATE RETENTION POLICY {_NAME} ON {_NAME} DURATION \w+)( SHARD DURATION \w+)?")
+_ANY_POLICY = re.compile(rf"\s*CREATE\s+RETENTION\s+POLICY\s+{_NAME}\s+ON\s+{_NAME}", re.IGNORECASE)
+_NO_DATABASE = "database not found"
+_NOT_AN_ADMINISTRATOR = "requires admin privilege"
 _CONFLICT = "retention policy conflicts with an existing policy"
 
 
 def define(client: Client, statement: str) -> Note | Mistake | None:
-    """Run a statement. What is there already stays as it is, and a note says so where it is another one.
+    """Run a statement. An existing object is left unchanged, with a note if it differs from the statement.
 
-    ``CREATE DATABASE d WITH NAME p`` stands in an export once for each policy of a database. Where the database is
-    there, the policy is added. A policy without REPLICATION has as many replicas as the default one of its database.
+    An export can contain ``CREATE DATABASE d WITH NAME p`` once for each retention policy. If the database exists, the
+    retention policy is added to it. If the database of a retention policy is missing, it is created. A retention policy
+    without REPLICATION gets the replication factor of the default retention policy.
     """
     error = run(client, _with_copies(client, statement))
+    if error.startswith(_NO_DATABASE) and (parts := _ANY_POLICY.match(statement)):
+        error = run(client, f"CREATE DATABASE {parts[2]}") or run(client, _with_copies(client, statement))
     if error == _CONFLICT and (parts := _WITH_POLICY.fullmatch(statement)):
-        database, duration, copies, shards, policy = parts.groups()
+        database, duration, copies, shards, consistency, policy = parts.groups()
         added = f"CREATE RETENTION POLICY {policy} ON {database} DURATION {duration or 'INF'}"
         added += (f" REPLICATION {copies}" if copies else "") + (f" SHARD DURATION {shards}" if shards else "")
-        error = run(client, _with_copies(client, added))
+        error = run(client, _with_copies(client, added + (consistency or "")))
     if not error:
         return None
     shown = "a statement with a password" if holds_secret(statement) else statement
     if error.endswith("already exists"):
         return Note(f"{error}, and stays as it is: {shown}")
+    if _NOT_AN_ADMINISTRATOR in error and (_WITH_POLICY.fullmatch(statement) or _ANY_POLICY.match(statement)):
+        # A user who may only write can import into existing retention policies. If one is missing, the write fails.
+        return Note(f"Skipped because only an administrator can run it: {shown}")
     return Mistake(shown, error)
+
+
+def alter_shard_duration(database: str, policy: str, duration: str) -> str:
+    """Return the statement that sets the duration of a retention policy's new shard groups."""
+    return (
+        f"ALTER RETENTION POLICY {quote_identifier(policy)} ON {quote_identifier(database)} SHARD DURATION {duration}"
+    )
 
 
 def run(client: Client, statement: str) -> str:

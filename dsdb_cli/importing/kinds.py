@@ -36,6 +36,7 @@ Open = Callable[[Input, SourceOptions], Source]
 KINDS = (
     "dsdb_cli.importing.running_server",
     # A module with the functions `recognise` and `open_source`; the first one that recognises an input reads it.
+    "dsdb_cli.importing.exports.source",
     "dsdb_cli.importing.tables.parquet_source",
     "dsdb_cli.importing.tables.annotated_csv",
     "dsdb_cli.importing.line_file",

@@ -20,6 +20,8 @@ from dataclasses import astuple, dataclass
 from itertools import islice
 from pathlib import Path
 
+from dsdb_cli.importing.definitions import alter_shard_duration
+from dsdb_cli.importing.heading_values import name_in_heading
 from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.lines import complete_lines, each_line, is_plain, with_times, within
 from dsdb_cli.importing.options import SourceOptions
@@ -28,8 +30,11 @@ from dsdb_cli.importing.text_input import open_text
 from dsdbd.model.line_protocol.grammar import LineProblem, scan_point
 from dsdbd.model.timestamps import PRECISION_NS
 
-_HEADING = re.compile(rb"#+\s*(DDL|DML|CONTEXT-DATABASE|CONTEXT-RETENTION-POLICY)\s*+(?::\s*+(.*+))?\s*", re.IGNORECASE)
-_DATABASE = re.compile(r'CREATE\s+DATABASE\s+("(?:\\.|[^"\\])+"|[^\s";]+)', re.IGNORECASE)
+_HEADING = re.compile(
+    rb"#+\s*(DDL|DML|CONTEXT-(?:DATABASE|RETENTION-POLICY|SHARD-DURATION))\s*+(?::\s*+(.*+))?\s*", re.IGNORECASE
+)
+_NAME = r'(?:"(?:\\.|[^"\\])+"|[^\s";]+)'
+_DATABASE = re.compile(rf"CREATE\s+(?:DATABASE|RETENTION\s+POLICY\s+{_NAME}\s+ON)\s+({_NAME})", re.IGNORECASE)
 _EXAMINED_LINES = 100
 _STATEMENT = re.compile(rb"(CREATE|ALTER|DROP|GRANT|REVOKE|SET|DELETE|SHOW|KILL|SELECT|UNDROP)\s", re.IGNORECASE)
 
@@ -101,7 +106,7 @@ class LineFile:
                 self._skip(block[line.start : line.end])
                 start, count, lines = line.end, 0, 0
                 if heading is not None:
-                    self._read_heading(heading[1].upper(), (heading[2] or b"").rstrip())
+                    yield from self._read_heading(heading[1].upper(), (heading[2] or b"").rstrip())
                 elif self._wants(statement := line.text.decode("utf-8", errors="replace")):
                     yield Definition(statement)
                 continue
@@ -115,19 +120,25 @@ class LineFile:
         return _STATEMENT.match(text) is not None and not _is_point(text)
 
     def _wants(self, statement: str) -> bool:
-        """Whether a statement is to be run; not if it makes another database than the one that is chosen."""
+        """Return False for a statement that creates another database than the selected one, or a policy in it."""
         made = _DATABASE.match(statement)
         chosen = self._options.database if self._options.selects else ""
-        return made is None or chosen in ("", made[1], made[1].strip('"').replace('\\"', '"'))
+        return made is None or chosen in ("", made[1], made[1].removeprefix('"').removesuffix('"').replace('\\"', '"'))
 
-    def _read_heading(self, name: bytes, value: bytes) -> None:
-        text = value.decode("utf-8", errors="replace")
+    def _read_heading(self, name: bytes, value: bytes) -> Iterator[Definition]:
+        text = name_in_heading(value.decode("utf-8", errors="replace"))
+        place, options = self._place, self._options
         if name in (b"DDL", b"DML"):
             self._place.in_points = name == b"DML"
         elif name == b"CONTEXT-DATABASE":
             self._place.database = text
-        else:
+        elif name == b"CONTEXT-RETENTION-POLICY":
             self._place.retention_policy = text
+        elif text.isalnum() and (
+            not options.selects
+            or (options.database in ("", place.database) and options.retention_policy in ("", place.retention_policy))
+        ):
+            yield Definition(alter_shard_duration(place.database, place.retention_policy, text))
 
     def _skip(self, text: bytes) -> None:
         self._place.offset += len(text)

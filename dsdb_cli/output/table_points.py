@@ -2,27 +2,104 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+import functools
+import re
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, NamedTuple
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from dsdbd.model.columns import Column, Int32s, Points
+from dsdbd.model.field_type import possible_keys
 from dsdbd.model.line_protocol.writer import format_lines, joined
 from dsdbd.model.series import Series
 
+_ODD_BACKSLASHES = r"(?:^|[^\\])\\(?:\\\\)*"
+_LINE_BREAK = r"\r|(?:^|[^\\])(?:\\\\)*\n"
+_BAD_TAG = rf"{_LINE_BREAK}|\\$"
+_BAD_MEASUREMENT = rf"{_BAD_TAG}|^[#\t\x00\x{{feff}}]"
+_BAD_FIELD_KEY = re.compile(rf"{_LINE_BREAK}|{_ODD_BACKSLASHES}(?:[, =]|\Z)")
+_SKIPPED_BEFORE_FIELDS = ("\t", "\0")
+_LINE_END = re.compile(r"\r\n?|\n")
+
+
+class ExactLines(NamedTuple):
+    """Line protocol, its number of points, and the number of skipped rows by cause."""
+
+    body: bytes
+    points: int
+    skipped: Mapping[str, int]
+
 
 def points_of(measurement: Any, tags: Mapping[str, Any], times: Any, fields: Mapping[str, Any]) -> Points:
-    """The rows of Arrow arrays as points; a tag that is null or empty is none.
+    """Return the rows of Arrow arrays as points, with tag values changed by ``tag_text``. Empty tags are omitted.
 
-    ``measurement`` is the name, or an array with that of each row. ``times`` are int64 nanoseconds, ``fields`` float64,
-    int64, bool or string.
+    ``measurement`` is a name, or an array with the name for each row. ``times`` are int64 nanoseconds. ``fields`` are
+    float64, int64, bool or string arrays.
     """
     names = pa.repeat(measurement, len(times)) if isinstance(measurement, str) else measurement
-    keys, index = _series([names, *tags.values()], tuple(tags))
+    keys, index = _series([names, *tags.values()], tuple(tags), tag_text)
     columns = {key: Column.from_arrow(values) for key, values in fields.items()}
     return Points("", keys, index, np.asarray(times), columns)
+
+
+def tag_text(value: str) -> str:
+    """Return a value that line protocol can express: line ends become spaces, and trailing backslashes are removed."""
+    return _LINE_END.sub(" ", value.rstrip("\r\n")).rstrip("\\")
+
+
+def exact_lines(measurement: Any, tags: Mapping[str, Any], times: Any, fields: Sequence[tuple[str, Any]]) -> ExactLines:
+    """Return line protocol that stores exactly these rows. Rows that it cannot express are skipped, never changed.
+
+    The arguments are as for ``points_of``, but ``fields`` are pairs, because a field can have an array for each type.
+    """
+    if not len(times):
+        return ExactLines(b"", 0, {})
+    names = pa.repeat(measurement, len(times)) if isinstance(measurement, str) else measurement
+    encoded = [one if pa.types.is_dictionary(one.type) else one.dictionary_encode() for one in (names, *tags.values())]
+    columns = {}
+    for key, values in sorted(fields, key=lambda field: field[0].startswith(_SKIPPED_BEFORE_FIELDS)):
+        column = Column.from_arrow(values)
+        columns[possible_keys(key, column.type)[1]] = column
+    keys, index = _series(encoded, tuple(tags), str)
+    points = Points("", keys, index, np.asarray(times), columns)
+    kept, skipped = np.ones(len(times), np.bool_), {}
+    for cause, rows in _inexpressible(encoded, tuple(tags), fields).items():
+        if count := int((rows & kept).sum()):
+            skipped[f"line protocol cannot express {cause}"] = count
+            kept &= ~rows
+    body, count = lines_of(points.select(np.flatnonzero(kept)) if skipped else points)
+    if count < kept.sum():
+        skipped["a row has no field values"] = int(kept.sum()) - count
+    return ExactLines(body, count, skipped)
+
+
+def _inexpressible(encoded: Sequence[Any], tags: Sequence[str], fields: Sequence[tuple[str, Any]]) -> dict[str, Any]:
+    """Return a mask of rows for each name or value that a server would reject or read differently."""
+    found = {}
+    subjects = ["the measurement name", *(f"a value of the tag {key!r}, such as" for key in tags)]
+    for number, (subject, array) in enumerate(zip(subjects, encoded, strict=True)):
+        is_bad = pc.match_substring_regex(array.dictionary.cast(pa.string()), _BAD_TAG if number else _BAD_MEASUREMENT)
+        if is_bad.true_count:
+            rows = is_bad.take(array.indices).fill_null(False)
+            if rows.true_count:
+                found[f"{subject} {array.filter(rows)[0].as_py()!r}"] = np.asarray(rows)
+    bad_keys = pc.match_substring_regex(pa.array(tags, pa.string()), _BAD_TAG).to_pylist()
+    for key, is_bad, array in zip(tags, bad_keys, encoded[1:], strict=True):
+        if is_bad:
+            found[f"the tag key {key!r}"] = np.asarray(array.is_valid())
+    for key, values in fields:
+        if _BAD_FIELD_KEY.search(key):
+            cause = f"the field key {key!r}"
+            found[cause] = np.asarray(values.is_valid()) | found.get(cause, False)
+    if late := [key for key, _ in fields if key.startswith(_SKIPPED_BEFORE_FIELDS)]:
+        others = (np.asarray(values.is_null()) for key, values in fields if key not in late)
+        found[f"{late[0]!r} as the first field key"] = functools.reduce(
+            np.logical_and, others, np.ones(len(encoded[0]), np.bool_)
+        )
+    return found
 
 
 def lines_of(points: Points) -> tuple[bytes, int]:
@@ -31,10 +108,10 @@ def lines_of(points: Points) -> tuple[bytes, int]:
     return joined(lines), len(lines)
 
 
-def _series(columns: Sequence[Any], tags: Sequence[str]) -> tuple[list[bytes], Int32s]:
+def _series(columns: Sequence[Any], tags: Sequence[str], convert: Callable[[str], str]) -> tuple[list[bytes], Int32s]:
     """The keys of the distinct series, and the position of each row's series among them.
 
-    ``columns`` has the measurements and then the values of ``tags``.
+    ``columns`` has the measurements and then the values of ``tags``, to which ``convert`` is applied.
     """
     combined = np.zeros(len(columns[0]), dtype=np.int64)
     texts, codes = [], []
@@ -48,11 +125,6 @@ def _series(columns: Sequence[Any], tags: Sequence[str]) -> tuple[list[bytes], I
     keys = []
     for row in first.tolist():
         name, *values = (own[code[row]] if code[row] >= 0 else "" for own, code in zip(texts, codes, strict=True))
-        pairs = sorted((key, text) for key, value in zip(tags, values, strict=True) if (text := _tag_text(value)))
+        pairs = sorted((key, text) for key, value in zip(tags, values, strict=True) if (text := convert(value)))
         keys.append(Series(name, tuple(pairs)).key())
     return keys, index.astype(np.int32)
-
-
-def _tag_text(value: str) -> str:
-    """The value as line protocol can have it: in one line, and without a backslash at its end."""
-    return " ".join(value.splitlines()).rstrip("\\")

@@ -183,7 +183,7 @@ def test_what_exists_stays_and_nothing_is_left_half_written(
     assert gzip.decompress((tmp_path / "new.gz").read_bytes()).startswith(b"# DDL\n")
 
 
-def test_a_user_exports_what_he_may_read(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_user_exports_what_he_may_read(tmp_path: Path, dsdb: Run, capsys: pytest.CaptureFixture[str]) -> None:
     node = Daemon(tmp_path / "node", settings={"http": ["auth-enabled = true"]}).start()
     admin, reader = {"u": "a", "p": "secret word 1"}, ["-username", "r", "-password", "secret word 2"]
     try:
@@ -194,6 +194,11 @@ def test_a_user_exports_what_he_may_read(tmp_path: Path, capsys: pytest.CaptureF
         assert node.write("m v=2 1", db="yours", **admin).status == 204
         assert export(node, Path("-"), *reader) == 0
         assert capsys.readouterr().out.endswith(f"# CONTEXT-RETENTION-POLICY: autogen\nm v=1 {DAY_NS}\n")
+        assert export(node, tmp_path / "out", "-format", "parquet", *reader) == 0
+        post(node, "GRANT WRITE ON yours TO r", **admin)
+        assert dsdb("import", "-port", node.http_port, *reader, "-database", "yours", "out").returncode == 0
+        assert node.rows("SELECT count(v) FROM yours..m", **admin)[0][1] == 2
+        post(node, "REVOKE WRITE ON yours FROM r", **admin)
         assert node.write(f"m v=1i {100 * DAY_NS}", db="mine", **admin).status == 204
         assert export(node, Path("-"), *reader) == 1
         assert "only an administrator can export them" in capsys.readouterr().err

@@ -58,6 +58,11 @@ def test_what_is_there_stays(cluster: Daemon, client: Client) -> None:
     assert told == Note("user already exists, and stays as it is: a statement with a password")
 
 
+def test_the_database_of_a_policy_is_created(cluster: Daemon, client: Client) -> None:
+    assert define(client, 'CREATE RETENTION POLICY "p" ON "f g" DURATION INF REPLICATION 1') is None
+    assert [row[0] for row in cluster.rows('SHOW RETENTION POLICIES ON "f g"')] == ["autogen", "p"]
+
+
 def test_a_refused_statement(client: Client) -> None:
     assert define(client, "CREATE RETENTION POLICY p ON nope DURATION 1y REPLICATION 1") == Mistake(
         "CREATE RETENTION POLICY p ON nope DURATION 1y REPLICATION 1",

@@ -1,0 +1,31 @@
+"""One Parquet or CSV file of an export."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from dsdb_cli.importing.exports.manifest import ExportedColumn, ExportedPolicy
+from dsdbd.model.columns import Int64s
+
+Batch = tuple[Int64s, Sequence[Any]]
+"""Timestamps in nanoseconds, and an Arrow array for each column."""
+
+
+@dataclass(frozen=True, slots=True)
+class ExportedFile:
+    """A file, the origin of its points, and a function that reads them."""
+
+    path: Path
+    database: str
+    policy: ExportedPolicy
+    measurement: str
+    columns: Sequence[ExportedColumn]
+    points: int
+    batches: Callable[[], Iterator[Batch]]
+
+
+class NotAsExported(Exception):
+    """A file was not written by ``dsdb export``, or was changed afterwards. The argument is the reason."""

@@ -1,0 +1,88 @@
+"""The manifest of an exported database: its retention policies, and the column types that CSV cannot record."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated, Literal
+
+import msgspec
+import pyarrow as pa
+
+from dsdb_cli.importing.source import SourceError
+from dsdb_cli.shell.command_parser import quote_identifier
+from dsdbd.decoding import json_decoder
+
+FILE_NAME = "_dsdb_export.json"
+"""The manifest in the directory of each database. Readers of Parquet directories ignore names that start with ``_``."""
+ARROW_TYPES = {"float": pa.float64(), "integer": pa.int64(), "string": pa.string(), "boolean": pa.bool_()}
+POLICY_OPTIONS = r"DURATION \w+ REPLICATION \d+ SHARD DURATION ([\w.]+)(?: CONSISTENCY \w+)?"
+
+
+class ExportedColumn(msgspec.Struct, frozen=True):
+    """A tag or field column. ``name`` is its name in the file, ``key`` its name in the database."""
+
+    name: str
+    role: Literal["tag", "field"]
+    key: str
+    type: Literal["float", "integer", "string", "boolean"]
+
+
+class ExportedMeasurement(msgspec.Struct, frozen=True):
+    """A measurement. ``path`` is its CSV file or Parquet directory, relative to the manifest."""
+
+    name: str
+    path: str
+    points: int
+    columns: tuple[ExportedColumn, ...]
+
+
+class Period(msgspec.Struct, frozen=True):
+    """The shard duration that reproduces the shard group boundaries from ``start_ns`` until the next period."""
+
+    start_ns: int
+    shard_duration_ns: int
+
+
+class ExportedPolicy(msgspec.Struct, frozen=True):
+    """A retention policy.
+
+    ``options`` are the clauses of CREATE RETENTION POLICY. ``periods`` is empty unless a field changed its type and
+    some shard groups do not match the current shard duration.
+    """
+
+    name: str
+    options: Annotated[str, msgspec.Meta(pattern=rf"\A{POLICY_OPTIONS}\Z")]
+    is_default: bool
+    periods: tuple[Period, ...] = ()
+    directory: str = ""
+    measurements: tuple[ExportedMeasurement, ...] = ()
+
+
+class Manifest(msgspec.Struct, frozen=True):
+    """An exported database. ``escaped`` is true if strings are escaped for spreadsheets."""
+
+    version: Literal[1]
+    format: Literal["csv", "parquet"]
+    database: str
+    escaped: bool
+    policies: tuple[ExportedPolicy, ...]
+
+
+def read_manifest(path: Path) -> Manifest:
+    """Read a manifest. Raises SourceError."""
+    try:
+        return json_decoder(Manifest).decode(path.read_bytes())
+    except OSError as error:
+        raise SourceError(f"Cannot read {path}: {error.strerror or error}") from error
+    except msgspec.MsgspecError as error:
+        raise SourceError(
+            f"{path} is corrupt or was written by a later version of DSDB: {error}. Copy it again, or rename it to "
+            "import the files without it."
+        ) from error
+
+
+def create_statement(database: str, policy: str, options: str, *, is_default: bool) -> str:
+    """Return the statement that creates a retention policy. For the default one, it also creates the database."""
+    if is_default:
+        return f"CREATE DATABASE {quote_identifier(database)} WITH {options} NAME {quote_identifier(policy)}"
+    return f"CREATE RETENTION POLICY {quote_identifier(policy)} ON {quote_identifier(database)} {options}"

@@ -1,0 +1,168 @@
+"""The source for a Parquet or CSV export of DSDB: a whole export, a directory in it, or one file."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import numpy as np
+import pyarrow as pa
+
+from dsdb_cli.importing.definitions import alter_shard_duration
+from dsdb_cli.importing.exports.contents import Contents, is_export, read_contents
+from dsdb_cli.importing.exports.exported_file import Batch, ExportedFile, NotAsExported
+from dsdb_cli.importing.exports.manifest import POLICY_OPTIONS, ExportedPolicy, create_statement
+from dsdb_cli.importing.kinds import Input
+from dsdb_cli.importing.options import SourceOptions
+from dsdb_cli.importing.source import Definition, Item, Mistake, Note, Points, SourceError
+from dsdb_cli.output.table_points import ExactLines, exact_lines
+from dsdb_cli.shell.command_parser import quote_identifier
+
+_PARQUET_MAGIC = b"PAR1"
+
+
+def recognise(found: Input) -> bool:
+    """Return whether the input is part of an export."""
+    return found.path is not None and is_export(found.path.resolve(), is_parquet=found.raw.startswith(_PARQUET_MAGIC))
+
+
+def open_source(found: Input, options: SourceOptions) -> ExportSource:
+    """Return the source for a file or directory."""
+    assert found.path is not None
+    path = found.path.resolve()
+    return ExportSource(path, read_contents(path, is_parquet=found.raw.startswith(_PARQUET_MAGIC)), options)
+
+
+class ExportSource:
+    """Reads the files in a fixed order. A position is the number of a step and of the last batch read in it.
+
+    A step reads one file. The files of a retention policy with periods are read once for each shard duration.
+    """
+
+    def __init__(self, path: Path, contents: Contents, options: SourceOptions) -> None:
+        self._path = path
+        self._contents = contents
+        self._options = options
+        self._step = 0
+        self._start = (0, 0)
+        self._points_read = 0
+        self._total_points = sum(file.points for file in contents.files)
+
+    def read(self, after: str = "") -> Iterator[Item]:
+        """Create the databases and retention policies, then yield the points."""
+        step, _, batch = after.partition(" ")
+        self._start, self._step, self._points_read = (int(step or 0), int(batch or 0)), 0, 0
+        files: dict[tuple[str, str], list[ExportedFile]] = {}
+        for file in self._contents.files:
+            files.setdefault((file.database, file.policy.name), []).append(file)
+        if not after:
+            yield from self._notes()
+            yield from self._contents.problems
+        if not self._options.retention_policy:
+            for database in self._contents.policies:
+                yield from map(Definition, self._statements(database))
+        for (database, name), of_policy in files.items():
+            yield from self._read_policy(database, self._contents.policies[database][name], of_policy)
+
+    def _notes(self) -> Iterator[Note]:
+        origins = {(file.database, file.policy.name, file.measurement) for file in self._contents.files}
+        noun = "measurement" if len(origins) == 1 else "measurements"
+        yield Note(f"{self._path}: an export of DSDB with {self._total_points:,} points in {len(origins):,} {noun}")
+        for target, count in Counter(self._target(*origin) for origin in sorted(origins)).items():
+            if count > 1:
+                yield Note(
+                    f"Warning: {count} exported measurements are merged into {'.'.join(target)}, and points with the "
+                    "same tags and timestamp overwrite each other. To import only part of an export, pass its "
+                    "subdirectory."
+                )
+
+    def _target(self, database: str, policy: str, measurement: str) -> tuple[str, str, str]:
+        options = self._options
+        return options.database or database, options.retention_policy or policy, options.measurement or measurement
+
+    def _statements(self, database: str) -> Iterator[str]:
+        """Yield the statements for a database. The first one creates it, with its default retention policy."""
+        policies = sorted(self._contents.policies[database].values(), key=lambda policy: not policy.is_default)
+        if self._options.database:
+            # Points that are imported into another database do not expire, and the cluster chooses their replication.
+            for number, policy in enumerate(policies):
+                options = f"DURATION INF SHARD DURATION {_shard_duration(policy)}"
+                yield create_statement(self._options.database, policy.name, options, is_default=number == 0)
+            return
+        default = self._contents.defaults.get(database)
+        policies = [default, *(one for one in policies if one.name != default.name)] if default else policies
+        for number, policy in enumerate(policies):
+            yield create_statement(database, policy.name, policy.options, is_default=number == 0)
+        if not policies:
+            yield f"CREATE DATABASE {quote_identifier(database)}"
+
+    def _read_policy(self, database: str, policy: ExportedPolicy, files: Sequence[ExportedFile]) -> Iterator[Item]:
+        """Yield the points of a retention policy, in shard groups that keep the types of a field separate."""
+        if not policy.periods or self._options.retention_policy:
+            for file in files:
+                yield from self._read_file(file, policy, 0)
+            return
+        database = self._options.database or database
+        yield Note(
+            f"{database}.{policy.name} has fields whose type changed. Its shard duration follows the exported shard "
+            f"groups during the import and is then set to {_shard_duration(policy)}."
+        )
+        for duration_ns in sorted({period.shard_duration_ns for period in policy.periods}):
+            yield Definition(alter_shard_duration(database, policy.name, f"{duration_ns}ns"))
+            for file in files:
+                yield from self._read_file(file, policy, duration_ns)
+        yield Definition(alter_shard_duration(database, policy.name, _shard_duration(policy)))
+
+    def _read_file(self, file: ExportedFile, policy: ExportedPolicy, shard_duration_ns: int) -> Iterator[Item]:
+        """Yield the points of a file; unless ``shard_duration_ns`` is 0, only those in periods with that duration."""
+        self._step += 1
+        passes = len({period.shard_duration_ns for period in policy.periods}) if shard_duration_ns else 1
+        if self._step < self._start[0]:
+            self._points_read += file.points // passes
+            return
+        database, policy_name, measurement = self._target(file.database, policy.name, file.measurement)
+        for number, batch in enumerate(_batches(file), 1):
+            self._points_read += len(batch[0]) // passes
+            if (self._step, number) <= self._start:
+                continue
+            lines = self._lines(file, measurement, self._selected(batch, policy, shard_duration_ns))
+            for cause, count in lines.skipped.items():
+                yield from [Mistake(str(file.path), cause)] * count
+            if lines.points:
+                share = self._points_read / self._total_points
+                yield Points(database, policy_name, lines.body, lines.points, f"{self._step} {number}", read=share)
+
+    def _selected(self, batch: Batch, policy: ExportedPolicy, shard_duration_ns: int) -> Batch:
+        times, arrays = batch
+        wanted = (times >= self._options.since_ns) & (times <= self._options.to_ns)
+        if shard_duration_ns:
+            periods = np.searchsorted([period.start_ns for period in policy.periods[1:]], times, side="right")
+            wanted &= np.array([period.shard_duration_ns == shard_duration_ns for period in policy.periods])[periods]
+        return batch if wanted.all() else (times[wanted], [array.filter(pa.array(wanted)) for array in arrays])
+
+    def _lines(self, file: ExportedFile, measurement: str, batch: Batch) -> ExactLines:
+        times, arrays = batch
+        tags, fields = {}, []
+        for column, array in zip(file.columns, arrays, strict=True):
+            if column.role == "tag":
+                tags[column.key] = array
+            elif column.name in self._options.tags:
+                tags[column.name] = array.cast(pa.string())
+            else:
+                fields.append((column.key, array))
+        return exact_lines(measurement, tags, times, fields)
+
+
+def _batches(file: ExportedFile) -> Iterator[Batch]:
+    try:
+        yield from file.batches()
+    except (NotAsExported, pa.ArrowException, OSError) as error:
+        raise SourceError(f"{file.path} cannot be read: {error}. Copy the file again.") from error
+
+
+def _shard_duration(policy: ExportedPolicy) -> str:
+    options = re.fullmatch(POLICY_OPTIONS, policy.options)
+    assert options is not None
+    return options[1]

@@ -1,0 +1,23 @@
+"""Database and retention policy names in headings such as ``# CONTEXT-DATABASE: name``. Pure.
+
+Whitespace around a name is ignored, so a name that starts or ends with a space is enclosed in double quotes. So is a
+name that looks like such a quoted name.
+"""
+
+from __future__ import annotations
+
+
+def heading_value(name: str) -> str:
+    """Return a name as it is written in a heading."""
+    return f'"{name}"' if _has_outer_space(name) else name
+
+
+def name_in_heading(value: str) -> str:
+    """Return the name that ``heading_value`` converts to ``value``."""
+    return value[1:-1] if value[:1] == value[-1:] == '"' and _has_outer_space(value) else value
+
+
+def _has_outer_space(name: str) -> bool:
+    while len(name) > 1 and name[0] == name[-1] == '"':
+        name = name[1:-1]
+    return name != name.strip(" ")
