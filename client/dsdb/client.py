@@ -14,7 +14,7 @@ from dsdb.connection import form
 from dsdb.errors import AccessDenied, Error, StatementError
 from dsdb.line_protocol import Layout
 from dsdb.result import Result
-from dsdb.tables import read_table, time_column
+from dsdb.tables import read_table, resolve_index
 from dsdb.writing import TableWriter
 
 if TYPE_CHECKING:
@@ -65,9 +65,10 @@ class Client:
     ) -> None:
         """Store the rows of a data frame, an Arrow table, a dictionary or a list of dictionaries.
 
-        ``tags``: the columns that are tags; the others are fields. ``time``: the column of times; without it that of
-        the name ``time``, or the index of pandas. Integers are nanoseconds since 1970. Rows without such a column get
-        the time of the call. ``consistency``: which owners must have the rows, for example ``quorum``.
+        ``tags`` lists the tag columns; all other columns are fields. ``time`` is the timestamp column. It defaults to
+        the column named ``time``, or to a pandas index of timestamps. Integers are nanoseconds since 1970. Without a
+        timestamp column, all rows get the current time. A pandas index without a name is never stored as a field.
+        ``consistency`` is the consistency level, for example ``quorum``.
 
         Rows may be written twice: the second time changes nothing. Raises WriteError for rows that are refused; the
         others are stored.
@@ -77,7 +78,8 @@ class Client:
             return
         database = self._chosen_database()
         names = [tags] if isinstance(tags, str) else list(tags)
-        layout = Layout(measurement, names, time or time_column(table), clock.time_ns())
+        table, time_column = resolve_index(table, time, names)
+        layout = Layout(measurement, names, time_column, clock.time_ns())
         TableWriter(self._nodes, database, policy, consistency).write(table, layout)
 
     def databases(self) -> list[str]:

@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import json
+import re
+import sys
 from collections.abc import Generator, Iterable, Mapping, Sequence
 from typing import Any
 
 import pyarrow as pa
 
+from dsdb.column_types import is_time
 from dsdb.connection import Answer
 from dsdb.errors import Error
 
+_UNNAMED_LEVEL = re.compile(r"__index_level_\d+__")
+"""Arrow's name for a pandas index level that has no name, or the name of a column."""
 _FIELD_TYPES = {pa.string(): (1, "_string"), pa.bool_(): (2, "_boolean")}
 """The rank and the column suffix of the field types that are not numbers."""
 
@@ -89,13 +95,21 @@ def rows_of(table: Any) -> list[dict[str, Any]]:
 
 
 def read_table(data: Any) -> Any:
-    """What a person gives as a table: a data frame, a dictionary or a list of them. Raises TypeError."""
+    """Convert a data frame, a dictionary or a list of dictionaries to an Arrow table. Raises TypeError."""
+    if _is_pandas(data, "Series"):
+        if data.name is None:
+            raise TypeError('a Series needs a name, which becomes the field key: write series.rename("value")')
+        data = data.to_frame()
+    if _is_pandas(data, "DataFrame"):
+        return _from_pandas(data)
     if isinstance(data, Mapping):
         columns = all(isinstance(value, Iterable) and not isinstance(value, str | bytes) for value in data.values())
-        return pa.table(dict(data)) if columns and data else read_table([data])
+        if not columns or not data:
+            return read_table([data])
+        return pa.table({name: _with_nulls(one) if isinstance(one, list) else one for name, one in data.items()})
     if isinstance(data, list | tuple) and all(isinstance(row, Mapping) for row in data):
         names = dict.fromkeys(name for row in data for name in row)
-        return pa.table({name: [row.get(name) for row in data] for name in names})
+        return pa.table({name: _with_nulls([row.get(name) for row in data]) for name in names})
     if hasattr(data, "__arrow_c_stream__") or hasattr(data, "__arrow_c_array__"):
         return pa.table(data)
     raise TypeError(
@@ -104,9 +118,64 @@ def read_table(data: Any) -> Any:
     )
 
 
-def time_column(table: Any) -> str | None:
-    """The column with the times of the rows: ``time``, or an index of pandas without a name."""
-    for name in "time", "__index_level_0__":
-        if name in table.column_names:
-            return name
-    return None
+def _is_pandas(data: Any, class_name: str) -> bool:
+    return isinstance(data, getattr(sys.modules.get("pandas"), class_name, ()))
+
+
+def _with_nulls(values: list[Any]) -> list[Any]:
+    """Replace the missing values of pandas by None. Arrow would convert NaT to a date in the year 1."""
+    pandas = sys.modules.get("pandas")
+    if pandas is None:
+        return values
+    no_time, no_value = pandas.NaT, pandas.NA
+    return [None if value is no_time or value is no_value else value for value in values]
+
+
+def _from_pandas(frame: Any) -> Any:
+    """Convert a pandas data frame, with a column for each index level that is not merely the row number."""
+    if _is_pandas(frame.index, "PeriodIndex"):
+        frame = frame.to_timestamp()
+    # By default, Arrow omits a RangeIndex even if it has a name, and pandas can choose one for any integer column.
+    return pa.Table.from_pandas(frame, preserve_index=True if frame.index.name is not None else None)
+
+
+def resolve_index(table: Any, time: str, tags: Sequence[str]) -> tuple[Any, str | None]:
+    """Return the table without its unnamed pandas index levels, and the name of the time column, if there is one.
+
+    The time column is ``time``, otherwise the column named "time", otherwise the only index level with timestamps or
+    dates. An unnamed level is never a field. Raises ValueError if dropping one would lose anything but row labels.
+    """
+    unnamed = [name for name in table.column_names if _UNNAMED_LEVEL.fullmatch(name) and name not in (time, *tags)]
+    if not time and "time" in table.column_names:
+        time = "time"
+    index_names = (*unnamed, *_index_columns(table))
+    levels = [field for field in table.schema if field.name in index_names]
+    if not time:
+        dated = [field.name for field in levels if is_time(field.type) and not pa.types.is_integer(field.type)]
+        dated = [name for name in dated if name not in tags]
+        time = dated[0] if len(dated) == 1 else ""
+    dropped = [name for name in unnamed if name != time]
+    labels = [name for name in dropped if not pa.types.is_integer(table.schema.field(name).type)]
+    if labels and not time:
+        raise ValueError(
+            f"the index has values of type {table.schema.field(labels[0]).type} and no name. If they are timestamps, "
+            'convert them with pandas.to_datetime; to store them, name the index with rename_axis("name"); '
+            "to ignore them, use reset_index(drop=True)"
+        )
+    keys = [time, *tags]
+    may_identify_rows = labels or (dropped and len(levels) > 1)
+    if may_identify_rows and set(keys) <= set(table.column_names) and _distinct_rows(table, keys) < len(table):
+        raise ValueError(
+            "rows with the same time and tags would overwrite each other, because an index level without a name is "
+            "not stored: name it with rename_axis and add it to tags"
+        )
+    return table.drop_columns(dropped), time or None
+
+
+def _index_columns(table: Any) -> list[Any]:
+    metadata = (table.schema.metadata or {}).get(b"pandas", b"{}")
+    return list(json.loads(metadata).get("index_columns", ()))
+
+
+def _distinct_rows(table: Any, keys: Sequence[str]) -> int:
+    return len(table.select(keys).unify_dictionaries().group_by(keys).aggregate([]))

@@ -39,6 +39,50 @@ db.write(pandas.DataFrame({"v": [1.5, None]}, pandas.date_range(noon, periods=2)
 assert db.influxql("SELECT time, v FROM by_name").pandas()["v"].tolist() == [1.5, 2.5]
 assert db.influxql("SELECT v FROM without_name").pandas()["time"].tolist() == [pandas.Timestamp(noon)]
 """
+PANDAS_INDEXES = """
+import itertools
+numbers = itertools.count()
+days = pandas.date_range(noon, periods=3)
+frame = pandas.DataFrame({"time": days, "host": list("abc"), "v": [1.5, 2.5, 3.5]})
+
+def stored(data, **options):
+    name = f"index{next(numbers)}"
+    db.write(data, name, **options)
+    return db.influxql(f"SELECT * FROM {name}").pandas().drop(columns="measurement").to_dict("list")
+
+def rejected(data, error_type, text, **options):
+    try:
+        stored(data, **options)
+    except error_type as error:
+        assert text in str(error), error
+    else:
+        raise AssertionError(f"accepted: {data}")
+
+everything = frame.to_dict("list")
+for index in [7, 0, 3], [0, 0, 1], list("xyz"), pandas.MultiIndex.from_arrays([[0, 0, 1], list("xyz")]):
+    assert stored(frame.set_axis(index)) == everything
+for keys in "time", "host", ["host", "time"]:
+    assert stored(frame.set_index(keys), tags="host") == everything
+assert stored(frame.set_index("time", drop=False)) == everything
+assert stored(frame.set_index("time").rename_axis("measured")) == everything
+assert stored(frame.set_index([pandas.Index([5, 6, 7]), "time"]).rename_axis([None, None])) == everything
+assert stored(frame.rename_axis("id"))["id"] == [0, 1, 2]
+assert stored(frame.set_index("time")["v"]) == {"time": list(days), "v": [1.5, 2.5, 3.5]}
+months = pandas.period_range("2026-01", periods=2, freq="M")
+assert [time.month for time in stored(pandas.DataFrame({"v": [1, 2]}, months))["time"]] == [1, 2]
+
+shuffled = frame.drop(columns="time").iloc[[2, 0, 1]]
+now = stored(shuffled, tags="host")
+assert list(now) == ["time", "host", "v"] and min(now["time"]).year > 2020
+rejected(shuffled, ValueError, "have no time")
+rejected(shuffled["v"], ValueError, "have no time")
+rejected(pandas.Series([1.5]), TypeError, "needs a name")
+rejected(shuffled.set_axis(["2026-01-01", "2026-01-02", "2026-01-03"]), ValueError, "to_datetime", tags="host")
+rejected(pandas.DataFrame([[1, 2]] * 3, days).stack().rename("v"), ValueError, "overwrite each other")
+gap = frame.assign(time=[days[0], pandas.NaT, days[2]])
+for data in gap, gap.set_index("time").rename_axis(None), gap.to_dict("records"), gap.to_dict("list"):
+    rejected(data, dsdb.WriteError, "has no time")
+"""
 
 
 def test_the_client_has_the_version_of_the_daemon() -> None:
@@ -66,7 +110,7 @@ def test_the_client_installs_alone(tmp_path: Path) -> None:
     with closing(Cluster(tmp_path)) as cluster:
         node = cluster.add().start()
         node.query("CREATE DATABASE d")
-        for script, paths in (PLAIN, [plain]), (PANDAS, [plain, installed]):
+        for script, paths in (PLAIN, [plain]), (PANDAS + PANDAS_INDEXES, [plain, installed]):
             # Without the packages of this environment.
             command = [sys.executable, "-I", "-S", "-W", "error", "-c", BEGIN + script, node.address, *paths]
             done = subprocess.run(command, capture_output=True, text=True, timeout=60)
