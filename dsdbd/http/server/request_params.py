@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 _WORDS = frozenset(
     (
         *("async", "chunk_size", "chunked", "consistency", "epoch", "max_points", "partial", "precision", "pretty"),
-        "read_only",
+        *("escape_formulas", "read_only"),
     )
 )
 """Parameters with a word or number of a few that are known; all others may hold any text."""
@@ -34,6 +34,11 @@ def check_encoding(sent: bytes) -> None:
     """Raise RequestError if a replacement character in parameters is none of what was sent, in a URL or form."""
     if b"%EF%BF%BD" not in sent.upper() and "\ufffd".encode() not in sent:
         raise RequestError("a parameter is not UTF-8 text: send its letters beyond ASCII in UTF-8, not in Windows-1252")
+
+
+def escapes_formulas(params: Mapping[str, str]) -> bool:
+    """Return whether strings in a CSV response are escaped for spreadsheets."""
+    return params.get("escape_formulas") == "true"
 
 
 def epoch_problem(params: Mapping[str, str]) -> str:

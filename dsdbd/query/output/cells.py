@@ -28,6 +28,7 @@ from dsdbd.query.output.text_matrix import (
 )
 from dsdbd.query.tables.column_ops import is_dictionary, is_string_list
 from dsdbd.query.time_zones import offset_texts
+from dsdbd.text.spreadsheet_cells import escape, escape_text
 
 _ESCAPED = {ord(c): f"\\u{ord(c):04x}" for c in "<>&\u2028\u2029"}
 _ESCAPED |= {code: f"\\u{code:04x}" for code in range(32)}
@@ -249,3 +250,10 @@ def scaled_times(times_ns: Int64s, unit_ns: int) -> Int64s:
 
 JSON = CellStyle(b"null", exponents=True, strings=json_strings, lists=json_string_list)
 CSV = CellStyle(b"", exponents=False, strings=csv_strings, lists=_csv_string_list)
+SPREADSHEET_CSV = CellStyle(
+    b"",
+    exponents=False,
+    strings=lambda texts: csv_strings(escape(texts)),
+    lists=lambda texts: _csv_string_list([escape_text(",".join(texts))]),
+)
+"""CSV in which strings that a spreadsheet would evaluate are escaped."""

@@ -170,8 +170,8 @@ class CsvDocument:
 
     can_tell_errors = False
 
-    def __init__(self, *, epoch: str | None) -> None:
-        self._writer = self._marked = CsvWriter(epoch)
+    def __init__(self, *, epoch: str | None, escape_formulas: bool = False) -> None:
+        self._writer = self._marked = CsvWriter(epoch, escape_formulas=escape_formulas)
         self._statement = 0
 
     def begin(self, statement_id: int, messages: Sequence[tuple[str, str]] = ()) -> bytes:

@@ -22,7 +22,7 @@ from dsdbd.errors import RequestError
 from dsdbd.limits import ENCODE_ROWS
 from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
-from dsdbd.query.output.cells import CSV, Cells, CellStyle, CellTexts, time_parts
+from dsdbd.query.output.cells import JSON, Cells, CellStyle, CellTexts, time_parts
 from dsdbd.query.output.column_buffers import buffers_of
 from dsdbd.query.output.json_encoder import piece_rows
 from dsdbd.query.output.text_matrix import Part, blank_cells, fixed_width, join_rows, longest_text
@@ -148,7 +148,7 @@ def _cells_of(array: Any, form: RowForm) -> Cells:
         texts = pc.utf8_rtrim(pc.utf8_rtrim(array.cast(pa.string()), characters="0"), characters=".")
         return CellTexts(Column.from_arrow(texts), form.cells)
     texts = pa.array(_json_texts(array), pa.string())
-    if form.cells is not CSV:
+    if form.cells is JSON:
         return _Texts(texts, form.cells)
     return CellTexts(Column.from_arrow(pc.utf8_trim(texts, characters='"')), form.cells)
 
@@ -188,7 +188,7 @@ class _Times:
                 parts = parts[1:-2] if self._is_local else parts[1:-1]
         else:
             parts = [fixed_width(pa.array(map(self._far_time, times.tolist()), pa.string()))]
-        if not form.unit_ns and form.cells is not CSV:
+        if not form.unit_ns and form.cells is JSON:
             parts = [b'"', *parts, b'"']
         if self._valid is None or bool(self._valid[start:stop].all()):
             return parts

@@ -10,7 +10,7 @@ import msgspec
 import pyarrow as pa
 
 from dsdbd.errors import RequestError
-from dsdbd.query.output.cells import CSV, JSON, CellStyle, csv_strings, json_string
+from dsdbd.query.output.cells import CSV, JSON, SPREADSHEET_CSV, CellStyle, json_string
 from dsdbd.sql.catalog.types import postgres_type
 from dsdbd.sql.output.batch_texts import RowForm, batch_texts, json_arrays
 
@@ -110,10 +110,18 @@ class JsonLines(_TextTable):
 class CsvTable(_TextTable):
     """A line with the names, then one for each row."""
 
+    _style = CSV
+
     def begin(self, schema: Any) -> bytes:
         """The names."""
-        self._set_form(CSV, [b"", *[b","] * (len(schema) - 1)], b"\n")
-        return (",".join(csv_strings(pa.array(schema.names)).to_pylist()) + "\n").encode()
+        self._set_form(self._style, [b"", *[b","] * (len(schema) - 1)], b"\n")
+        return (",".join(self._style.strings(pa.array(schema.names)).to_pylist()) + "\n").encode()
+
+
+class SpreadsheetTable(CsvTable):
+    """CSV in which strings that a spreadsheet would evaluate are escaped."""
+
+    _style = SPREADSHEET_CSV
 
 
 def _distinct(schema: Any) -> Any:

@@ -53,6 +53,24 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Daemon
         cluster.close()
 
 
+def test_csv_escapes_formulas_on_request(nodes: dict[str, Daemon]) -> None:
+    node, accept = nodes["owner0"], {"Accept": "text/csv"}
+    node.query("CREATE DATABASE formulas")
+    assert node.write('=m,@t=-a +s="=1,2",n=-1.5 -5', db="formulas", consistency="all").status == 204
+    select = 'SELECT "@t", "+s", n FROM "=m"'
+    escaped = b"'@t,'+s,n\n'-a,\"'=1,2\",-1.5\n"
+    assert ask(node, select, accept, db="formulas", escape_formulas="true").body == escaped
+    assert ask(node, select, accept, db="formulas").body == escaped.replace(b"'", b"")
+    document = json.dumps({"q": select, "db": "formulas", "format": "csv", "escape_formulas": True})
+    assert ask(node, document, {"Content-Type": "application/json"}).body == escaped
+    assert ask(node, select, db="formulas", escape_formulas="true").json["rows"] == [["-a", "=1,2", -1.5]]
+    escaped = b"name,tags,time,'+s,n\n'=m,'@t=-a,-5,\"'=1,2\",-1.5\n"
+    for chunked in ({}, {"chunked": "true"}):
+        params = {"q": 'SELECT * FROM "=m" GROUP BY *', "db": "formulas", **chunked}
+        assert request("GET", node.url("/query", **params, escape_formulas="true"), None, accept).body == escaped
+        assert request("GET", node.url("/query", **params), None, accept).body == escaped.replace(b"'", b"")
+
+
 def test_every_format_has_the_same_rows(nodes: dict[str, Daemon]) -> None:
     text = "SELECT time, host, v, n, s FROM cpu ORDER BY time"
     expected = [[f"2026-01-01T00:00:0{n}Z", f"h{n % 2}", n + 0.5, n, f'a,"{n}'] for n in range(4)]

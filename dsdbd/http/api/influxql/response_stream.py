@@ -16,7 +16,7 @@ from dsdbd.errors import STALE_RESULT, DSDBError, ShardUnavailable
 from dsdbd.http.api.block_response import BlockResponse, next_block
 from dsdbd.http.api.influxql.chunks import WholeChunker
 from dsdbd.http.api.influxql.result_events import NOT_EXECUTED, Chunking, ResultBegin, ResultEnd, ResultEvent
-from dsdbd.http.server.request_params import epoch_problem
+from dsdbd.http.server.request_params import epoch_problem, escapes_formulas
 from dsdbd.http.server.responses import ARROW, CSV, JSON, MSGPACK, accepted, header_text
 from dsdbd.limits import CLIENT_STALL_TIMEOUT_S, MAX_CHUNK_ROWS, SMALL_ANSWER_CELLS
 from dsdbd.query import (
@@ -93,7 +93,8 @@ class ResponseStream:
         self._body = BlockResponse(request, self._content_type, stall_timeout_s=stall_timeout_s)
         self._pretty = self._content_type == JSON and form.get("pretty") == "true"
         self._epoch = form.get("epoch") or None
-        self._csv = CsvWriter(self._epoch)
+        self._escaped = self._content_type == CSV and escapes_formulas(form)
+        self._csv = CsvWriter(self._epoch, escape_formulas=self._escaped)
         self._warning = ""
         if problem := epoch_problem(form):
             self._warning = self._body.headers[WARNING_HEADER] = header_text(f"{problem}: using nanoseconds")
@@ -109,9 +110,14 @@ class ResponseStream:
 
     # --- one document
 
+    def _new_document(self) -> Document:
+        if self._escaped:
+            return CsvDocument(epoch=self._epoch, escape_formulas=True)
+        return DOCUMENTS[self._content_type](epoch=self._epoch)
+
     async def send_document(self, events: AsyncIterator[ResultEvent]) -> web.StreamResponse:
         """Send all results as one document. Raises DSDBError as long as nothing is sent."""
-        document = DOCUMENTS[self._content_type](epoch=self._epoch)
+        document = self._new_document()
         indenter = Indenter() if self._pretty else None
         statement_id = mark = 0
         partial = False

@@ -86,9 +86,10 @@ class SqlHandler:
     async def _answer(self, request: web.Request, asked: SqlRequest, session: SqlSession) -> web.StreamResponse:
         body = BlockResponse(request, CONTENT_TYPES[asked.format], packs=asked.format != "parquet")
         # Loaded with the first statement, as DuckDB is.
-        from dsdbd.sql.output import DOCUMENTS
+        from dsdbd.sql.output import DOCUMENTS, SpreadsheetTable
 
-        document = DOCUMENTS[asked.format](asked.unit_ns)
+        escaped = asked.format == "csv" and asked.escape_formulas
+        document = (SpreadsheetTable if escaped else DOCUMENTS[asked.format])(asked.unit_ns)
         try:
             await self._send(asked, session, document, body)
             return await body.finish()

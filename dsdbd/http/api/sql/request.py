@@ -10,7 +10,7 @@ from dsdbd.decoding import json_decoder
 from dsdbd.errors import BodyTooLarge, RequestError
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.request_form import FORMS, text_of
-from dsdbd.http.server.request_params import epoch_problem
+from dsdbd.http.server.request_params import epoch_problem, escapes_formulas
 from dsdbd.http.server.responses import ARROW, CSV, JSON
 from dsdbd.limits import MAX_QUERY_CHARS, MAX_SQL_MESSAGE_BYTES
 from dsdbd.model.timestamps import PRECISION_NS
@@ -48,6 +48,7 @@ class SqlRequest(msgspec.Struct, frozen=True):
     format: str
     unit_ns: int
     shards: frozenset[int]
+    escape_formulas: bool
 
 
 class _Body(msgspec.Struct, forbid_unknown_fields=True):
@@ -61,6 +62,7 @@ class _Body(msgspec.Struct, forbid_unknown_fields=True):
     format: str = ""
     epoch: str = ""
     shards: str = ""
+    escape_formulas: bool = False
 
 
 _body_decoder = json_decoder(_Body)
@@ -79,7 +81,7 @@ async def read_request(request: web.Request, form: Mapping[str, str]) -> SqlRequ
         content = await (request.read() if is_form else read_body(request, request.client_max_size))
         if request.content_type == JSON:
             body = _json(content)
-            given = msgspec.structs.asdict(body)
+            given = msgspec.structs.asdict(body) | {"escape_formulas": "true" if body.escape_formulas else ""}
             form = {**form, **{name: value for name, value in given.items() if name not in ("q", "params") and value}}
             text = body.q
             parameters = parameters if body.params == _NULL else _parameters(body.params)
@@ -104,6 +106,7 @@ async def read_request(request: web.Request, form: Mapping[str, str]) -> SqlRequ
         _format(form.get("format", ""), request.headers.get("Accept", "")),
         PRECISION_NS[epoch] if epoch else 0,
         _shards(form.get("shards", "")),
+        escapes_formulas(form),
     )
 
 

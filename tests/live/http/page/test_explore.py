@@ -92,6 +92,17 @@ def test_warning_is_shown_in_every_view(daemon: Daemon, page: Page) -> None:
         page.wait_text("field has several types")
 
 
+def test_csv_escapes_formulas(daemon: Daemon, page: Page) -> None:
+    daemon.query("CREATE DATABASE formulas")
+    assert daemon.write('m s="=1+1",v=-1.5 1', db="formulas").status == 204
+    page.open(daemon.url("/#explore?db=formulas&q=SELECT+*+FROM+m&as=csv"))
+    page.wait_text("m,,1,'=1+1,-1.5")
+    page.js("URL.createObjectURL = (blob) => { blob.text().then((text) => window.saved = text); return '#'; }; 0")
+    page.js("HTMLAnchorElement.prototype.click = () => {}; 0")
+    page.click_text("Save all as a file")
+    page.until("""window.saved?.includes("m,,1,'=1+1,-1.5")""", "the saved file is escaped")
+
+
 def test_ten_thousand_measurements_are_found_while_typing(daemon: Daemon, page: Page) -> None:
     page.open(daemon.url("/#explore?db=many"))
     page.wait_text("The first 200. Type to find others.")
