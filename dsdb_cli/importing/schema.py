@@ -3,24 +3,58 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import pairwise
+from typing import NamedTuple
 
 from dsdb_cli.importing.source import Definition, Note
 from dsdb_cli.shell.command_parser import quote_identifier
 
 _SECOND_NS = 1_000_000_000
+_DAY_NS = 86_400 * _SECOND_NS
+_HOUR_NS = 3_600 * _SECOND_NS
+_YEAR_ONE_NS = -62_135_596_800 * _SECOND_NS
+"""Shard groups start at multiples of their duration after this time."""
 _NOT_COPIED = frozenset({"_internal"})
 """Databases with what a server measured of itself."""
 
 
+class ShardGroup(NamedTuple):
+    """A shard group; ``end_ns`` is exclusive. IDs ascend in the order of creation. Only files have ``shard_ids``."""
+
+    id: int
+    start_ns: int
+    end_ns: int
+    shard_ids: tuple[int, ...] = ()
+
+
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """A retention policy; a duration of 0 keeps points for ever."""
+    """A retention policy; a duration of 0 keeps points indefinitely. ``groups`` are sorted by their IDs."""
 
     name: str
     duration_ns: int = 0
     shard_duration_ns: int = 0
+    replication: int = 1
+    groups: tuple[ShardGroup, ...] = ()
+    subscriptions: tuple[str, ...] = ()
+
+    @property
+    def boundaries_ns(self) -> list[int]:
+        """The times at which a shard group starts or ends, in ascending order."""
+        return sorted({time_ns for group in self.groups for time_ns in (group.start_ns, group.end_ns)})
+
+    @property
+    def overlaps(self) -> bool:
+        """Whether shard groups overlap, which happens in InfluxDB after a change of the shard duration."""
+        spans = sorted((group.start_ns, group.end_ns) for group in self.groups)
+        return any(later[0] < earlier[1] for earlier, later in pairwise(spans))
+
+    def expiry_note(self, database: str) -> Note:
+        """Return the note that expired points, which the source has not removed yet, are not copied."""
+        days = self.duration_ns / _DAY_NS
+        return Note(f"{database}.{self.name} keeps points for {days:g} days: older points are not copied.")
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +113,94 @@ def define_queries_and_users(databases: Iterable[Database], users: Iterable[User
             if is_copied(name):
                 yield Definition(f"GRANT {privilege} ON {quote_identifier(name)} TO {names[-1]}")
     if names:
-        yield Note(f"Set new passwords, as with SET PASSWORD FOR {names[0]} = '…', for: {', '.join(names)}")
+        yield Note(
+            f"Not copied: passwords. Set new passwords, as with SET PASSWORD FOR {names[0]} = '…', "
+            f"for: {', '.join(names)}"
+        )
+
+
+def describe_omissions(copied: Sequence[Database], all_names: Iterable[str], has_selection: bool) -> Iterator[Note]:
+    """Yield a note for everything that the source has besides points and that an import does not copy.
+
+    Args:
+        copied: The databases and retention policies that are copied.
+        all_names: The names of all databases of the source.
+        has_selection: True if the command line selects a part of the source, so that users are not copied.
+
+    """
+    if has_selection:
+        yield Note("Not copied: users and their privileges, because only a part of the source is selected.")
+    else:
+        for name in filter(_NOT_COPIED.__contains__, all_names):
+            yield Note(f"Not copied: the database {name}, which has the source's own metrics.")
+    policies = {f"{database.name}.{policy.name}": policy for database in copied for policy in database.policies}
+    for name, policy in policies.items():
+        for subscription in policy.subscriptions:
+            yield Note(
+                f"Not copied: the subscription {quote_identifier(subscription)} on {name}. Create it with CREATE "
+                "SUBSCRIPTION after the import; otherwise its destinations would receive all imported points."
+            )
+        if policy.overlaps:
+            yield Note(
+                f"{name} has overlapping shard groups. If two of them have a value for the same series, field and "
+                "time, the cluster keeps one value, and the comparison reports the other as missing."
+            )
+    if policies:
+        factors = "".join(f" {name} had {one.replication}." for name, one in policies.items() if one.replication > 1)
+        yield Note(f"Not copied: replication factors. New retention policies get the cluster's default.{factors}")
+
+
+class ShardDurations:
+    """Changes the shard duration of a retention policy during a copy, if that is needed to store all points.
+
+    A field has one type per shard group. If types changed between shard groups of an earlier duration, a longer group
+    in the cluster would reject all but one of these types. So the cluster has to use the durations of the source.
+    ``of_groups`` has the duration for each shard group by its ID, and is empty if nothing has to be changed.
+    """
+
+    def __init__(self, database: str, policy: Policy, has_changed_types: bool) -> None:
+        self._database = database
+        self._policy = policy
+        self._current_ns = 0
+        self.of_groups = earlier_durations(policy) if has_changed_types else {}
+
+    def switch_to(self, duration_ns: int) -> Iterator[Definition | Note]:
+        """Yield the statement that sets the duration of the next shard groups. 0 leaves the duration unchanged."""
+        if duration_ns in (0, self._current_ns):
+            return
+        if not self._current_ns:
+            yield Note(
+                f"{self._database}.{self._policy.name} has fields whose type changed, in shard groups of different "
+                "durations. Its shard duration in the cluster is changed during the copy, and is then set to "
+                f"{self._policy.shard_duration_ns / _HOUR_NS:g}h as in the source."
+            )
+        self._current_ns = duration_ns
+        yield self._statement(duration_ns)
+
+    def restore(self) -> Iterator[Definition]:
+        """Yield the statement that sets the final duration. An interrupted import may also have changed it."""
+        if self.of_groups:
+            yield self._statement(self._policy.shard_duration_ns)
+
+    def _statement(self, duration_ns: int) -> Definition:
+        name = f"{quote_identifier(self._policy.name)} ON {quote_identifier(self._database)}"
+        return Definition(f"ALTER RETENTION POLICY {name} SHARD DURATION {duration_ns // _SECOND_NS}s")
+
+
+def earlier_durations(policy: Policy) -> dict[int, int]:
+    """Return the shard duration that each shard group was created with; nothing if all groups have the current one."""
+
+    def fits(group: ShardGroup, duration_ns: int) -> bool:
+        return (group.start_ns - _YEAR_ONE_NS) // duration_ns == (group.end_ns - 1 - _YEAR_ONE_NS) // duration_ns
+
+    current_ns = policy.shard_duration_ns
+    if not current_ns or all(group.end_ns - group.start_ns == current_ns for group in policy.groups):
+        return {}
+    # A group that was shortened to fit between its neighbours does not show its duration.
+    lengths = ((group, group.end_ns - group.start_ns) for group in policy.groups)
+    known = sorted({current_ns, *(length for group, length in lengths if length >= _HOUR_NS and fits(group, length))})
+    found = {group.id: next((one for one in known if fits(group, one)), current_ns) for group in policy.groups}
+    return {number: min(duration_ns, policy.duration_ns or duration_ns) for number, duration_ns in found.items()}
 
 
 def _kept(policy: Policy) -> str:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
 from dsdb_cli.errors import ShellError
+from dsdbd.model.field_type import FieldType
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,18 +73,25 @@ class Source(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Total:
-    """What the source holds of a measurement: how many field values, and the sum of those that are numbers.
+    """What the source holds of a measurement: the number of values of each field, and the sum of all numbers.
 
-    ``spans``: the ranges of time that hold them, from the first nanosecond to before the last one. In each of them a
-    field has one type.
+    ``spans`` are the time ranges that were counted, each without its end. ``types`` has field keys with a type that
+    they certainly have in these ranges. ``error`` is the reason why the source could not count everything.
     """
 
     database: str
     retention_policy: str
     measurement: str
-    count: int
+    fields: Mapping[str, int]
     sum: float
     spans: tuple[tuple[int, int], ...]
+    types: frozenset[tuple[str, FieldType]] = frozenset()
+    error: str = ""
+
+    @property
+    def count(self) -> int:
+        """The number of values of all fields."""
+        return sum(self.fields.values())
 
 
 @runtime_checkable
@@ -91,7 +99,7 @@ class Countable(Protocol):
     """A source that can tell what it holds, to be compared at the end with what the cluster has."""
 
     def totals(self) -> Iterator[Total]:
-        """The totals of each measurement that was read."""
+        """Return the totals of each measurement, without relying on what ``read`` has listed or planned."""
         ...
 
     def totals_before(self, position: str) -> Iterator[Total]:

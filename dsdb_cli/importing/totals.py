@@ -1,124 +1,149 @@
-"""Counts and sums of measurements, with which the two sides of an import are compared."""
+"""Verifies a migration: compares the counts and sums of a source with those that the cluster returns."""
 
 from __future__ import annotations
 
 import math
-import re
-from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
-from functools import cache, partial
+import time
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
 
+from dsdb_cli.importing.running_server.catalog import read_measurements
+from dsdb_cli.importing.running_server.connection import QueryFailed, Server
+from dsdb_cli.importing.running_server.counts import Counted, count_values
+from dsdb_cli.importing.running_server.plan import Measurement, Span
 from dsdb_cli.importing.source import Countable, Total
-from dsdb_cli.output.results import Result, Series
 from dsdb_cli.output.table import join_cells, padded_rows
 from dsdb_cli.server.client import Client
-from dsdb_cli.server.retry import retry
-from dsdb_cli.shell.command_parser import quote_identifier
 from dsdb_cli.terminal import shown
 
-Span = tuple[int, int]
-_REPLACED = "\ufffd"
-MAX_TOGETHER = 50
-"""Measurements in a statement. An answer has the fields of all of them as columns, so more would make it large."""
+RETRY_WAITS_S = (0.25, 0.5, 1.0, 2.0)
+"""The delays before a measurement with too few values is counted again. Writes may still be queued as hints."""
+_MAX_NAMED_FIELDS = 5
+_ABSENT = ("database not found", "retention policy not found")
 
 
-def source_text(database: str, policy: str, measurement: str) -> str:
-    """A measurement as FROM names it.
+@dataclass(frozen=True, slots=True)
+class Comparison:
+    """The values of a measurement in the source and in the cluster. The cluster's types are all that it lists."""
 
-    In a name that is no UTF-8 a server of InfluxDB shows U+FFFD for each other byte; such a name it only finds by a
-    regular expression.
-    """
-    name = quote_identifier(measurement)
-    if _REPLACED in measurement:
-        name = f"/^{re.escape(measurement).replace('/', chr(92) + '/').replace(_REPLACED, '.')}$/"
-    return f"{quote_identifier(database)}.{quote_identifier(policy)}.{name}"
+    source: Total
+    cluster: Counted
 
+    @property
+    def missing(self) -> Counter[str]:
+        """The number of values that the cluster is missing, by field."""
+        return Counter(self.source.fields) - self.cluster.fields
 
-def statements(database: str, policy: str, measurements: Iterable[str], spans: Iterable[Span]) -> list[str]:
-    """Statements for the count and the sum of all fields, one for each range of time."""
-    sources = ", ".join(source_text(database, policy, measurement) for measurement in measurements)
-    select = f"SELECT count(*), sum(*) FROM {sources}"  # noqa: S608 - quoted names
-    return [f"{select} WHERE time >= {start_ns} AND time < {end_ns}" for start_ns, end_ns in spans]
+    @property
+    def additional(self) -> Counter[str]:
+        """The number of values that only the cluster has, by field."""
+        return self.cluster.fields - Counter(self.source.fields)
 
+    @property
+    def has_other_values(self) -> bool:
+        """Whether the counts are equal but the sums are not."""
+        sums = (self.source.sum, self.cluster.sum)
+        if self.missing or self.additional or not all(map(math.isfinite, sums)):
+            return False
+        # The order of the additions changes the last digits of a sum.
+        return not math.isclose(*sums, rel_tol=1e-9, abs_tol=1e-6)
 
-def add_up(results: Iterable[Result]) -> tuple[int, float]:
-    """The number of values and their sum, of all fields."""
-    count, numbers = 0, []
-    for result in results:
-        for series in result.series:
-            for column, value in zip(series.columns, series.values[0], strict=True):
-                if value is not None and column.startswith("count_"):
-                    count += int(value)
-                elif value is not None and column.startswith("sum_"):
-                    numbers.append(float(value))
-    return count, math.fsum(numbers)
+    @property
+    def is_incomplete(self) -> bool:
+        """Whether anything that the source has was not found in the cluster."""
+        has_types = self.source.types <= self.cluster.types
+        return bool(self.source.error or self.cluster.error or self.missing or self.has_other_values or not has_types)
 
-
-FieldTypes = Mapping[str, frozenset[tuple[str, str]]]
-"""Measurement to its fields with their types."""
-
-
-def read_field_types(client: Client, database: str, policy: str) -> FieldTypes:
-    """The field types of all measurements of a policy."""
-    text = f"SHOW FIELD KEYS FROM {quote_identifier(database)}.{quote_identifier(policy)}./.*/"
-    results = retry(lambda: client.query(text, database=database)).results
-    return {
-        series.name: frozenset((str(field), str(kind)) for field, kind, *_ in series.values)
-        for result in results
-        for series in result.series
-    }
-
-
-def asked_together(totals: Sequence[Total], types: Callable[[str, str], FieldTypes]) -> Iterator[list[int]]:
-    """The places of totals that one statement asks for: it costs ten times as much as a further measurement in it.
-
-    A statement has one type for each name of a field, so measurements are together if their fields are the same. Alone
-    are those with a field of several types, and names that only a regular expression finds.
-    """
-    groups: dict[Hashable, list[int]] = {}
-    for place, total in enumerate(totals):
-        fields = types(total.database, total.retention_policy).get(total.measurement, frozenset())
-        is_alone = not fields or len(dict(fields)) < len(fields) or _REPLACED in total.measurement
-        key = (total.database, total.retention_policy, total.spans, place if is_alone else fields)
-        groups.setdefault(key, []).append(place)
-    for places in groups.values():
-        for start in range(0, len(places), MAX_TOGETHER):
-            yield places[start : start + MAX_TOGETHER]
+    def differences(self) -> Iterator[str]:
+        """Yield a description of each difference."""
+        if self.source.error or self.cluster.error:
+            side = "source" if self.source.error else "cluster"
+            yield f"not verified, because the {side} could not be counted: {self.source.error or self.cluster.error}"
+            return
+        if self.missing:
+            yield f"the cluster is missing {_by_field(self.missing, 'value')}"
+        if self.additional:
+            yield f"the cluster has {_by_field(self.additional, 'additional value')}"
+        for name, kind in sorted(self.source.types - self.cluster.types, key=str):
+            if self.cluster.fields[name]:
+                yield f'the cluster has no {kind.value} values in the field "{name}"'
+        if self.has_other_values:
+            yield "the cluster has the same number of values, but their sum differs"
 
 
-def totals_here(client: Client, there: Sequence[Total]) -> list[tuple[int, float]]:
-    """The counts and the sums that the cluster has of measurements with the same policy and ranges of time."""
-    names = [each.measurement for each in there]
-    text = "; ".join(statements(there[0].database, there[0].retention_policy, names, there[0].spans))
-    results = retry(lambda: client.query(text, epoch="ns")).results
-    if len(there) == 1:
-        return [add_up(results)]
-    series: dict[str, list[Series]] = {name: [] for name in names}
-    for result in results:
-        for each in result.series:
-            series[each.name].append(each)
-    return [add_up([Result(found)]) for found in series.values()]
+def compare(client: Client, totals: Iterable[Total]) -> tuple[list[str], int]:
+    """Return a table of both sides followed by the differences, and the number of measurements that differ."""
+    rows = [("MEASUREMENT", "VALUES", "HERE", "SUM", "HERE", "")]
+    details = []
+    for one in _compare(client, list(totals), RETRY_WAITS_S):
+        source, cluster = one.source, one.cluster
+        name = shown(f"{source.database}.{source.retention_policy}.{source.measurement}")
+        differences = "; ".join(one.differences())
+        if differences:
+            details.append(f"{name}: {shown(differences)}")
+        counts = f"{source.count:,}", "?" if cluster.error else f"{cluster.fields.total():,}"
+        sums = f"{source.sum:.15g}", "?" if cluster.error else f"{cluster.sum:.15g}"
+        rows.append((name, *counts, *sums, "differs" if differences else ""))
+    table = [join_cells(cells) for cells in padded_rows(rows)] if len(rows) > 1 else []
+    return table + details, len(details)
 
 
 def holds_earlier_part(client: Client, source: Countable, position: str) -> bool:
     """Return whether the cluster still has all values that an interrupted import copied before ``position``."""
-    return all(totals_here(client, [total])[0][0] >= total.count for total in source.totals_before(position))
+    try:
+        totals = list(source.totals_before(position))
+    except (ValueError, TypeError):
+        return False  # another version of DSDB saved the position
+    return bool(totals) and not any(one.is_incomplete for one in _compare(client, totals, RETRY_WAITS_S[:2]))
 
 
-def compare(client: Client, totals: Iterable[Total]) -> tuple[list[str], int]:
-    """A table of both sides, empty where there is nothing to compare, and the number of measurements that differ."""
-    asked = list(totals)
-    here: dict[int, tuple[int, float]] = {}
-    for places in asked_together(asked, cache(partial(read_field_types, client))):
-        here.update(zip(places, totals_here(client, [asked[place] for place in places]), strict=True))
-    rows = [("MEASUREMENT", "VALUES", "HERE", "SUM", "HERE", "")]
-    different = 0
-    for place, there in enumerate(asked):
-        count, total = here[place]
-        # The order of adding changes the last digits of a sum.
-        equal = count == there.count and math.isclose(total, there.sum, rel_tol=1e-9, abs_tol=1e-6)
-        different += not equal
-        name = shown(f"{there.database}.{there.retention_policy}.{there.measurement}")
-        rows.append(
-            (name, f"{there.count:,}", f"{count:,}", f"{there.sum:.15g}", f"{total:.15g}", "" if equal else "differs")
-        )
-    return [join_cells(cells) for cells in padded_rows(rows)] if len(rows) > 1 else [], different
+def _compare(client: Client, totals: Sequence[Total], waits_s: Sequence[float]) -> list[Comparison]:
+    cluster = Server(client)
+    try:
+        compared = _count(cluster, totals)
+        for wait_s in waits_s:
+            again = [index for index, one in enumerate(compared) if one.is_incomplete and not one.source.error]
+            if not again:
+                break
+            time.sleep(wait_s)
+            for index, one in zip(again, _count(cluster, [totals[index] for index in again]), strict=True):
+                compared[index] = one
+        return compared
+    finally:
+        cluster.close()
+
+
+def _count(cluster: Server, totals: Sequence[Total]) -> list[Comparison]:
+    by_policy: dict[tuple[str, str], list[int]] = {}
+    for index, total in enumerate(totals):
+        by_policy.setdefault((total.database, total.retention_policy), []).append(index)
+    counted: dict[int, Counted] = {}
+    for target, indexes in by_policy.items():
+        counted.update(zip(indexes, _count_policy(cluster, target, [totals[index] for index in indexes]), strict=True))
+    return [Comparison(total, counted[index]) for index, total in enumerate(totals)]
+
+
+def _count_policy(cluster: Server, target: tuple[str, str], totals: Sequence[Total]) -> list[Counted]:
+    try:
+        listed = {measurement.name: measurement for measurement in read_measurements(cluster, *target)}
+        wanted = [
+            (listed[total.measurement], [Span(*span) for span in total.spans])
+            if total.measurement in listed
+            else (Measurement(total.measurement, {}), [])
+            for total in totals
+        ]
+        counts = count_values(cluster, target, wanted)
+    except QueryFailed as error:
+        return [Counted(error="" if error.cause.startswith(_ABSENT) else error.cause) for _ in totals]
+    return [
+        replace(counted, types={(name, kind) for name, types in measurement.types.items() for kind in types})
+        for (measurement, _), counted in zip(wanted, counts, strict=True)
+    ]
+
+
+def _by_field(counts: Counter[str], noun: str) -> str:
+    """Return a text such as ``3 values (2 of "a", 1 of "b")``."""
+    named = [f'{count:,} of "{name}"' for name, count in counts.most_common(_MAX_NAMED_FIELDS)]
+    more = ", …" if len(counts) > len(named) else ""
+    return f"{counts.total():,} {noun}{'' if counts.total() == 1 else 's'} ({', '.join(named)}{more})"

@@ -1,34 +1,42 @@
-"""The source for a directory of InfluxDB 1.x: its metadata become statements, its shards points."""
+"""The source for a directory of InfluxDB 1.x: its metadata becomes statements, and its shards become points."""
 
 from __future__ import annotations
 
 import json
 import time
-from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
-from itertools import chain, islice
+from itertools import groupby
 from pathlib import Path
 from typing import NamedTuple
 
-from dsdb_cli.importing.influxdb_files.directories import InfluxdbFiles, ShardFiles, directory_around, find_files
-from dsdb_cli.importing.influxdb_files.layers import sort_files
+from dsdb_cli.importing.influxdb_files.directories import directory_around, find_files
 from dsdb_cli.importing.influxdb_files.lines import bodies
-from dsdb_cli.importing.influxdb_files.metadata import read_metadata
-from dsdb_cli.importing.influxdb_files.number_blocks import DamagedBlock
+from dsdb_cli.importing.influxdb_files.missing_shards import shard_list
+from dsdb_cli.importing.influxdb_files.opened_shard import has_changed_types, open_shard
 from dsdb_cli.importing.influxdb_files.shard import ShardReader, Start
+from dsdb_cli.importing.influxdb_files.shard_files import InfluxdbFiles, ShardFiles
 from dsdb_cli.importing.influxdb_files.tally import Tally
 from dsdb_cli.importing.influxdb_files.tombstones import FIRST_NS
-from dsdb_cli.importing.influxdb_files.write_ahead_log import WriteAheadLog
 from dsdb_cli.importing.kinds import Input
+from dsdb_cli.importing.names import recoding_note
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.schema import Database, Policy, User, define_databases, define_queries_and_users, is_copied
+from dsdb_cli.importing.schema import (
+    Database,
+    Policy,
+    ShardDurations,
+    define_databases,
+    define_queries_and_users,
+    describe_omissions,
+    earlier_durations,
+    is_copied,
+)
 from dsdb_cli.importing.source import Item, Mistake, Note, Points, SourceError, Total
 
 
 def recognise(found: Input) -> bool:
-    """Whether the input is a directory with files of InfluxDB. Raises SourceError for a part of one."""
+    """Return whether the input is a directory with files of InfluxDB. Raises SourceError for a part of one."""
     if found.path is None:
         return False
     if found.path.is_dir() and _find(found.path) is not None:
@@ -40,11 +48,9 @@ def recognise(found: Input) -> bool:
 
 
 def open_source(found: Input, options: SourceOptions) -> DirectorySource:
-    """The source for a directory that was recognised."""
+    """Return the source for a directory that was recognised."""
     assert found.path is not None
-    files = _find(found.path)
-    assert files is not None
-    return DirectorySource(found.path, files, options, time.time_ns())
+    return DirectorySource(found.path, options, time.time_ns())
 
 
 def _find(path: Path) -> InfluxdbFiles | None:
@@ -57,103 +63,61 @@ def _find(path: Path) -> InfluxdbFiles | None:
     return files
 
 
-class _Place(NamedTuple):
-    """How far an import is: in a shard, a group of its log, the beginning of a batch there, and lines of that batch.
+class _Position(NamedTuple):
+    """How far an import is: the shard, the start of a batch in it, and the copied lines of that batch.
 
-    ``now_ns`` is the time at which the import began: it decides which points are too old.
+    ``now_ns`` is the time at which the import started, which determines the expired points.
     """
 
     now_ns: int
     database: str = ""
     policy: str = ""
     shard: int = 0
-    group: int = 0
     series: int = 0
     first_ns: int = FIRST_NS
     lines: int = 0
 
     @property
     def target(self) -> tuple[str, str, int]:
-        """The shard."""
         return self.database, self.policy, self.shard
 
+    @property
+    def start(self) -> Start:
+        return Start(self.series, self.first_ns)
 
-class DirectorySource:
-    """Reads one directory."""
 
-    def __init__(self, path: Path, files: InfluxdbFiles, options: SourceOptions, now_ns: int) -> None:
-        self._path = path
-        self._files = files
+class _Selection:
+    """The part of a directory that the command line selects. Each instance lists the directory again."""
+
+    def __init__(self, path: Path, options: SourceOptions) -> None:
+        files = _find(path)
+        if files is None:
+            raise SourceError(f"{path} no longer has any files of InfluxDB.")
         self._options = options
-        self._now_ns = now_ns
-        self._remarks: list[Mistake | Note] = []
-        self._expired: set[str] = set()
-        self._tally = Tally()
-        self._is_all_read = False
-        self._shards = [shard for shard in files.shards if self._is_wanted(shard.database, shard.policy)]
-
-    def read(self, after: str = "") -> Iterator[Item]:
-        """Read statements, then points, shard by shard."""
-        place = _Place(*json.loads(after)) if after else _Place(self._now_ns)
-        databases, users = self._schema()
-        self._tally = Tally()
-        if after:
-            self._remarks.clear()
-        else:
-            yield from self._files.remarks
-            yield from self._new_remarks()
-            yield from define_databases(databases)
-        kept_ns = {(one.name, policy.name): policy.duration_ns for one in databases for policy in one.policies}
-        sizes = [shard.size_bytes or 1 for shard in self._shards]
-        for number, shard in enumerate(self._shards):
-            target = (shard.database, shard.policy, shard.number)
-            if target < place.target:
-                continue
-            begin = place if target == place.target else _Place(place.now_ns, *target)
-            for points in self._shard(shard, begin, kept_ns[target[:2]]):
-                yield from self._new_remarks()
-                yield replace(points, read=(sum(sizes[:number]) + points.read * sizes[number]) / sum(sizes))
-            yield from self._new_remarks()
-        yield from define_queries_and_users(databases, users)
-        self._is_all_read = not after
-
-    def totals(self) -> Iterator[Total]:
-        """The totals of each measurement. What an earlier run has read is read once more."""
-        if not self._is_all_read:
-            deque(self.read(), maxlen=0)
-        return self._tally.totals()
-
-    def totals_before(self, position: str) -> Iterator[Total]:
-        """Return the totals of the values that an import has copied when it reaches ``position``."""
-        end = _Place(*json.loads(position))
-        self._now_ns = end.now_ns
-        for item in self.read():
-            if isinstance(item, Points) and _Place(*json.loads(item.position)) >= end:
-                break
-        return self._tally.totals()
-
-    def _new_remarks(self) -> Iterator[Mistake | Note]:
-        remarks, self._remarks = self._remarks, []
-        yield from remarks
-
-    def _report(self, file: str, offset: int, cause: str) -> None:
-        self._remarks.append(Mistake(f"{file}, byte {offset}" if offset else file, cause))
-
-    # --- metadata
+        self.shards = [shard for shard in files.shards if self._is_wanted(shard.database, shard.policy)]
+        self.remarks = [remark.message for remark in files.remarks if self._is_wanted(remark.database, remark.policy)]
+        listed = files.metadata.databases if files.metadata else []
+        self.all_names = sorted({*(one.name for one in listed), *(shard.database for shard in files.shards)})
+        self.databases = self._databases(listed)
+        self.policies = {(one.name, policy.name): policy for one in self.databases for policy in one.policies}
+        self.is_partial = bool(options.database or options.retention_policy)
+        self.users = files.metadata.users if files.metadata and not self.is_partial else []
+        if self.is_partial and not self.policies:
+            wanted = ".".join(filter(None, (options.database, options.retention_policy)))
+            names = ", ".join(filter(is_copied, self.all_names)) or "none"
+            raise SourceError(f'{path} has no database or retention policy "{wanted}"; its databases are: {names}.')
 
     def _is_wanted(self, database: str, policy: str = "") -> bool:
-        wanted = self._options
-        return (
+        return not database or (
             is_copied(database)
-            and wanted.database in ("", database)
-            and (not policy or wanted.retention_policy in ("", policy))
+            and self._options.database in ("", database)
+            and (not policy or self._options.retention_policy in ("", policy))
         )
 
-    def _schema(self) -> tuple[list[Database], list[User]]:
-        """What the metadata say, and policies that only have points."""
-        databases, users = self._metadata()
-        found = {database.name: database for database in databases if self._is_wanted(database.name)}
-        for shard in self._shards:
+    def _databases(self, listed: Sequence[Database]) -> list[Database]:
+        """Return the databases of the metadata, and the retention policies that only have files."""
+        found = {database.name: database for database in listed if self._is_wanted(database.name)}
+        for shard in self.shards:
             database = found.setdefault(shard.database, Database(shard.database, shard.policy))
             if all(policy.name != shard.policy for policy in database.policies):
                 found[shard.database] = replace(database, policies=(*database.policies, Policy(shard.policy)))
@@ -161,60 +125,133 @@ class DirectorySource:
             for name, database in found.items():
                 policies = tuple(policy for policy in database.policies if self._is_wanted(name, policy.name))
                 found[name] = replace(database, policies=policies, continuous_queries=())
-        return list(found.values()), [] if self._options.database or self._options.retention_policy else users
+        return list(found.values())
 
-    def _metadata(self) -> tuple[list[Database], list[User]]:
-        unknown = "continuous queries, users and the durations of policies are not known"
-        if self._files.metadata is None:
-            self._report(str(self._path), 0, f"the metadata are missing, so {unknown}")
-            return [], []
-        try:
-            return read_metadata(self._files.metadata.read_bytes())
-        except (DamagedBlock, OSError) as error:
-            self._report(str(self._files.metadata), 0, f"the metadata cannot be read, so {unknown}: {error}")
-            return [], []
 
-    # --- points
+class DirectorySource:
+    """Reads one directory."""
 
-    def _shard(self, shard: ShardFiles, begin: _Place, kept_ns: int) -> Iterator[Points]:
-        """The points of a shard from ``begin`` on; ``read`` is the share of the shard."""
-        oldest_ns = begin.now_ns - kept_ns if kept_ns else FIRST_NS
-        first_ns = max(self._options.since_ns, oldest_ns)
+    def __init__(self, path: Path, options: SourceOptions, now_ns: int) -> None:
+        self._path = path
+        self._options = options
+        self._now_ns = now_ns
+        self._remarks: list[Mistake | Note] = []
+        self._reported: set[Mistake | Note] = set()
+        self._uses_older: set[int] = set()
+        self._omits_older: set[int] = set()
+        self._recoded = ""
+
+    def read(self, after: str = "") -> Iterator[Item]:
+        """Read the statements, and then the points shard by shard."""
+        position = _Position(*json.loads(after)) if after else _Position(self._now_ns)
+        self._now_ns = position.now_ns
+        selection = _Selection(self._path, self._options)
+        # The saved progress of an interrupted import already counts the mistakes.
+        yield from (remark for remark in selection.remarks if not after or isinstance(remark, Note))
+        yield from define_databases(selection.databases)
+        sizes = {shard.target: shard.size_bytes or 1 for shard in selection.shards}
+        before, total = 0, sum(sizes.values())
+        for target, found in groupby(selection.shards, lambda shard: shard.target[:2]):
+            shards, policy = list(found), selection.policies[target]
+            is_due = target >= position.target[:2] and bool(earlier_durations(policy))
+            durations = ShardDurations(target[0], policy, is_due and has_changed_types(shards))
+            of_shards = {
+                number: durations.of_groups.get(one.id, 0) for one in policy.groups for number in one.shard_ids
+            }
+            for shard in shards:
+                if shard.target >= position.target:
+                    yield from durations.switch_to(of_shards.get(shard.number, 0))
+                    begin = position if shard.target == position.target else _Position(self._now_ns, *shard.target)
+                    for points in self._points(shard, policy, begin):
+                        yield from self._new_remarks()
+                        yield replace(points, read=(before + points.read * sizes[shard.target]) / total)
+                    yield from self._new_remarks()
+                before += sizes[shard.target]
+            yield from durations.restore()
+        yield from define_queries_and_users(selection.databases, selection.users)
+        yield from describe_omissions(selection.databases, selection.all_names, selection.is_partial)
+        yield from self._final_notes()
+
+    def totals(self) -> Iterator[Total]:
+        """List and read the directory again, independently of the copy."""
+        return self._count(None)
+
+    def totals_before(self, position: str) -> Iterator[Total]:
+        """Return the totals of the values that an import has copied when it reaches ``position``."""
+        return self._count(_Position(*json.loads(position)))
+
+    def _count(self, end: _Position | None) -> Iterator[Total]:
+        selection, tally = _Selection(self._path, self._options), Tally()
+        for shard in selection.shards:
+            if end is not None and shard.target > end.target:
+                break
+            first_ns = self._first_ns(selection.policies[shard.target[:2]], end.now_ns if end else self._now_ns)
+            with ExitStack() as opened:
+                layers = open_shard(shard, opened, _ignore).layers
+                for batch in ShardReader(layers, first_ns, self._options.to_ns, _ignore).batches(Start()):
+                    is_last = end is not None and (shard.target, batch.start) >= (end.target, end.start)
+                    tally.add(shard.database, shard.policy, batch.cells.totals(end.lines if end and is_last else None))
+                    if is_last:
+                        break
+        return tally.totals()
+
+    def _first_ns(self, policy: Policy, now_ns: int) -> int:
+        return max(self._options.since_ns, now_ns - policy.duration_ns if policy.duration_ns else FIRST_NS)
+
+    def _points(self, shard: ShardFiles, policy: Policy, begin: _Position) -> Iterator[Points]:
+        """Yield the points of a shard from ``begin`` on. Their ``read`` is the share of the shard."""
+        first_ns, done = self._first_ns(policy, self._now_ns), begin.lines
+        place = f"{shard.database}.{shard.policy}"
         with ExitStack() as opened:
-            tsm_files, log = sort_files(shard.open(opened, self._report), self._report)
-            # Most logs are one group. Each further one may have newer values for the points before it.
-            groups = WriteAheadLog(log, self._report).groups()
-            first_groups = list(islice(groups, 2))
-            if len(first_groups) > 1:
-                self._tally.leave_out((shard.database, shard.policy))
-            for number, group in enumerate(chain(first_groups or [None], groups)):
-                if number < begin.group:
-                    continue
-                layers = [*(tsm_files if number == 0 else ()), *([group] if group else ())]
-                reader = ShardReader(layers, first_ns, self._options.to_ns, self._report)
-                start = begin if number == begin.group else begin._replace(group=number, series=0, first_ns=FIRST_NS)
-                for points in self._points(reader, start):
-                    yield replace(points, ordered=len(first_groups) > 1)
-                if reader.has_older and first_ns == oldest_ns:
-                    self._note_expired(shard, kept_ns)
+            layers, history = open_shard(shard, opened, self._report)
+            self._uses_older |= {shard.number} if history.uses_older else set()
+            self._omits_older |= {shard.number} if history.omits_older else set()
+            reader = ShardReader(layers, first_ns, self._options.to_ns, self._report)
+            for batch in reader.batches(begin.start):
+                position = begin._replace(series=batch.start.series, first_ns=batch.start.first_ns)
+                lines = batch.cells.lines()
+                self._recoded = self._recoded or batch.cells.recoded
+                for problem in batch.cells.problems:
+                    self._remark_once(Mistake(place, problem))
+                if skipped := batch.cells.skipped:
+                    cause = f"{skipped} values are infinite, NaN, or integers above {(1 << 63) - 1}"
+                    self._remarks.append(Mistake(f"{place}, shard {shard.number}", cause))
+                del batch  # the decoded values take more memory than their lines
+                for body in bodies(lines, done):
+                    done += body.length
+                    text = json.dumps(position._replace(lines=done))
+                    yield Points(*shard.target[:2], body.text, body.length, text, read=reader.share_read, ordered=False)
+                done = 0
+            if reader.has_older and first_ns > self._options.since_ns:
+                self._remark_once(policy.expiry_note(shard.database))
 
-    def _points(self, reader: ShardReader, begin: _Place) -> Iterator[Points]:
-        done = begin.lines
-        for batch in reader.batches(Start(begin.series, begin.first_ns)):
-            place = begin._replace(series=batch.start.series, first_ns=batch.start.first_ns)
-            self._tally.add((begin.database, begin.policy), begin.shard, batch.written)
-            if batch.written.skipped:
-                cause = f"{batch.written.skipped} values are infinite or no numbers, or integers above {(1 << 63) - 1}"
-                self._remarks.append(Mistake(f"{begin.database}.{begin.policy}, shard {begin.shard}", cause))
-            for body in bodies(batch.written.lines, done):
-                done += body.length
-                position = json.dumps(place._replace(lines=done))
-                yield Points(begin.database, begin.policy, body.text, body.length, position, read=reader.share_read)
-            done = 0
+    def _final_notes(self) -> Iterator[Note]:
+        if self._uses_older:
+            yield Note(
+                f"The newest backup does not have all files of {shard_list(self._uses_older)}, so older backups "
+                "were read as well. Backups do not list removed files, so points that were deleted between two backups "
+                "can reappear. If the newest backup is a full backup, importing it alone avoids this."
+            )
+        if self._omits_older:
+            yield Note(
+                f"Not copied: points of {shard_list(self._omits_older)} that an older backup has and that were deleted "
+                "before a newer backup. To copy them as well, import a directory that has only the older backups."
+            )
+        if self._recoded:
+            yield recoding_note(self._recoded)
 
-    def _note_expired(self, shard: ShardFiles, kept_ns: int) -> None:
-        name = f"{shard.database}.{shard.policy}"
-        if name not in self._expired:
-            self._expired.add(name)
-            days = kept_ns / 86_400_000_000_000
-            self._remarks.append(Note(f"{name} keeps points for {days:g} days: older ones are left out."))
+    def _new_remarks(self) -> Iterator[Mistake | Note]:
+        remarks, self._remarks = self._remarks, []
+        yield from remarks
+
+    def _remark_once(self, remark: Mistake | Note) -> None:
+        if remark not in self._reported:
+            self._reported.add(remark)
+            self._remarks.append(remark)
+
+    def _report(self, file: str, offset: int, cause: str) -> None:
+        self._remarks.append(Mistake(f"{file}, byte {offset}" if offset else file, cause))
+
+
+def _ignore(_file: str, _offset: int, _cause: str) -> None:
+    """Do not report a corrupt file, because the copy reports it."""

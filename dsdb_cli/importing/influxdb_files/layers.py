@@ -5,41 +5,53 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from pathlib import PurePath
+from typing import TypeAlias
 
-from dsdb_cli.importing.influxdb_files.directories import OpenFile
+from dsdb_cli.importing.influxdb_files.shard_files import OpenFile
 from dsdb_cli.importing.influxdb_files.tombstones import Deleted, read_tombstones
 from dsdb_cli.importing.influxdb_files.tsm_file import DamagedFile, TsmFile
 from dsdb_cli.importing.influxdb_files.write_ahead_log import Report
 
-_TSM = re.compile(r"(\d+-\d+)\.tsm(?:\.bad)?")  # influxd renames a file that it cannot open
-_TOMBSTONE = re.compile(r"(\d+-\d+)\.tombstone")
+Order: TypeAlias = "tuple[int, int]"
+"""The generation and the sequence number of a TSM file. A later file has newer values."""
+
+_TSM = re.compile(r"(\d+)-(\d+)\.tsm(?:\.bad)?")  # influxd renames a file that it cannot open
+_TOMBSTONE = re.compile(r"(\d+)-(\d+)\.tombstone")
 _LOG = re.compile(r"_(\d+)\.wal")
+_UNKNOWN_DATA = re.compile(r".*\.(tsm|tombstone|wal)\b(?!.*\.tmp$).*")
+"""A file that may have points or deletes. Temporary files are the incomplete output of a compaction."""
 
 
 def sort_files(files: Iterable[OpenFile], report: Report) -> tuple[list[TsmFile], list[OpenFile]]:
-    """The TSM files and those of the log. What cannot be read is reported and left out."""
-    tsm_files: dict[tuple[int, ...], OpenFile] = {}
-    deleted: dict[tuple[int, ...], Deleted] = {}
+    """Return the TSM files and the WAL segments. Unreadable files are reported and skipped."""
+    tsm_files, _, log = read_files(files, report)
+    return list(tsm_files.values()), log
+
+
+def read_files(
+    files: Iterable[OpenFile], report: Report
+) -> tuple[dict[Order, TsmFile], dict[Order, Deleted], list[OpenFile]]:
+    """Return the TSM files in their order, all tombstones, and the WAL segments in their order."""
+    tsm_files: dict[Order, OpenFile] = {}
+    deleted: dict[Order, Deleted] = {}
     log: dict[int, OpenFile] = {}
     for each in files:
         name = PurePath(each.name).name
         if found := _TSM.fullmatch(name):
-            tsm_files[_order(found[1])] = each
+            if tsm_files.setdefault((int(found[1]), int(found[2])), each) is not each:
+                report(each.name, 0, "the file is not read, because another file has the same generation and sequence")
         elif found := _LOG.fullmatch(name):
             log[int(found[1])] = each
         elif found := _TOMBSTONE.fullmatch(name):
-            deleted[_order(found[1])], whole = read_tombstones(each.file.read())
+            deleted[int(found[1]), int(found[2])], whole = read_tombstones(each.file.read())
             if not whole:
                 report(each.name, 0, "this list of deletions is damaged, so deleted points may come back")
-    opened = []
-    for number, each in sorted(tsm_files.items()):
+        elif _UNKNOWN_DATA.fullmatch(name):
+            report(each.name, 0, "the file is not read, because InfluxDB does not use this name")
+    opened = {}
+    for order, each in sorted(tsm_files.items()):
         try:
-            opened.append(TsmFile(each.name, each.file, deleted.get(number, {})))
+            opened[order] = TsmFile(each.name, each.file, deleted.get(order, {}))
         except DamagedFile as error:
             report(each.name, error.offset, f"the file is damaged: {error}")
-    return opened, [each for _, each in sorted(log.items())]
-
-
-def _order(name: str) -> tuple[int, ...]:
-    """Generation and sequence: a later file has newer values."""
-    return tuple(map(int, name.split("-")))
+    return opened, deleted, [each for _, each in sorted(log.items())]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
@@ -11,12 +10,12 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 
+from dsdb_cli.importing.influxdb_files.keys import Name, field_name, series_name
 from dsdb_cli.importing.influxdb_files.tsm_file import FIELD_SEPARATOR, BlockType
-from dsdb_cli.importing.running_server.old_text import text_of
+from dsdb_cli.importing.names import Recoded, text_of
 
 BODY_BYTES = 1 << 20
 
-_SPECIAL = re.compile(rb'([,="\\ ])')
 _TEXT = pa.string()
 _BYTES = pa.binary()
 _OFFSET = pa.int32()
@@ -39,76 +38,108 @@ class Body(NamedTuple):
 
 
 class KeyTotal(NamedTuple):
-    """How many values of a key were written, and the sum of those that are numbers."""
+    """The number of values of a field in one series, and the sum of those that are numbers."""
 
-    key: bytes
+    measurement: str
+    field: str
     type: BlockType
     values: int
     sum: float
 
 
-class Written(NamedTuple):
-    """An Arrow array of whole lines, what they hold, and the values that line protocol cannot express.
+class Totals(NamedTuple):
+    """The totals of each key of a batch, and the first and the last time of the batch."""
 
-    ``first_ns`` and ``last_ns`` are the first and last time; 0 where there are no lines.
-    """
-
-    lines: Any = pa.array([], _BYTES)
-    skipped: int = 0
-    totals: Sequence[KeyTotal] = ()
+    keys: Sequence[KeyTotal] = ()
     first_ns: int = 0
     last_ns: int = 0
 
 
-def write_lines(cells: Sequence[Cells], keys: Sequence[bytes]) -> Written:
-    """Write all cells, ordered by series and time; of two with the same key and time, the last one counts.
+class MergedCells:
+    """Cells in the order of series and time. Of two cells with the same key and time, the last one is kept.
 
-    ``keys`` are in order, so that those of a series stand together.
+    ``keys`` must be sorted, so that the keys of a series are adjacent. Values are omitted if line protocol cannot
+    express them (``skipped`` counts these) or their names (``problems`` describes these). ``recoded`` is an example of
+    the text that was not UTF-8.
     """
-    if not cells:
-        return Written()
-    keys = _as_utf8(keys)
-    series, names, series_of_key = _split_keys(keys)
-    key = np.concatenate([each.keys for each in cells])
-    times_ns = np.concatenate([each.times_ns for each in cells])
-    values = pa.concat_arrays([_value_texts(each.type, each.values) for each in cells])
-    order = np.lexsort((key, times_ns, series_of_key[key]))
-    key, times_ns = key[order], times_ns[order]
-    newest = np.append((key[1:] != key[:-1]) | (times_ns[1:] != times_ns[:-1]), [True])
-    written = newest & ~np.asarray(pc.is_null(values))[order]
-    skipped = int(newest.sum() - written.sum())
-    if not written.all():
-        order, key, times_ns = order[written], key[written], times_ns[written]
-    if not len(order):
-        return Written(skipped=skipped)
-    fields = pc.binary_join_element_wise(names.take(pa.array(key)), values.take(pa.array(order)), b"")
-    row_series = series_of_key[key]
-    starts = np.flatnonzero(np.append([True], (row_series[1:] != row_series[:-1]) | (times_ns[1:] != times_ns[:-1])))
-    rows = pa.ListArray.from_arrays(pa.array(np.append(starts, len(order)), _OFFSET), fields)
-    lines = pc.binary_join_element_wise(
-        series.take(pa.array(row_series[starts])),
-        pc.binary_join(rows, b","),
-        pa.array(times_ns[starts]).cast(_TEXT).cast(_BYTES),
-        b" ",
-    )
-    lines = pc.binary_join_element_wise(lines, b"", b"\n")
-    return Written(lines, skipped, _totals(cells, keys, key, order), int(times_ns.min()), int(times_ns.max()))
 
+    def __init__(self, cells: Sequence[Cells], keys: Sequence[bytes]) -> None:
+        self._cells = cells
+        self._series, self._fields, self._series_of_key = _split_keys(keys)
+        names = (*self._series, *self._fields)
+        self.problems = sorted({name.problem for name in names if name.problem})
+        self.recoded = next((name.recoded for name in names if name.recoded), "")
+        nothing = [np.zeros(0, np.int64)]
+        key = np.concatenate([each.keys for each in cells] or nothing)
+        times_ns = np.concatenate([each.times_ns for each in cells] or nothing)
+        order = np.lexsort((key, times_ns, self._series_of_key[key]))
+        key, times_ns = key[order], times_ns[order]
+        newest = np.ones(len(key), np.bool_)
+        newest[:-1] = (key[1:] != key[:-1]) | (times_ns[1:] != times_ns[:-1])
+        kept = newest & np.concatenate([_expressible(each) for each in cells] or [newest])[order]
+        self.skipped = int(newest.sum() - kept.sum())
+        if self.problems:
+            pairs = zip(self._series_of_key.tolist(), self._fields, strict=True)
+            kept &= np.array([not (self._series[number].problem or field.problem) for number, field in pairs])[key]
+        if not kept.all():
+            order, key, times_ns = order[kept], key[kept], times_ns[kept]
+        self._order, self._key, self._times_ns = order, key, times_ns
 
-def _totals(
-    cells: Sequence[Cells], keys: Sequence[bytes], key: NDArray[np.int64], order: NDArray[np.int64]
-) -> list[KeyTotal]:
-    """The totals of each key: ``key`` and ``order`` have the number of the key, and the cell, of each written value."""
-    types = np.zeros(len(keys), np.int64)
-    numbers = []
-    for each in cells:
-        types[each.keys] = each.type
-        is_number = each.type not in (BlockType.STRING, BlockType.BOOLEAN)
-        numbers.append(each.values.astype(np.float64) if is_number else np.zeros(len(each.keys)))
-    counts = np.bincount(key, minlength=len(keys))
-    sums = np.bincount(key, np.concatenate(numbers)[order], len(keys))
-    found = zip(keys, types.tolist(), counts.tolist(), sums.tolist(), strict=True)
-    return [KeyTotal(name, BlockType(kind), count, total) for name, kind, count, total in found if count]
+    def _line_starts(self) -> NDArray[np.int64]:
+        series, times_ns = self._series_of_key[self._key], self._times_ns
+        return np.flatnonzero(np.append([True], (series[1:] != series[:-1]) | (times_ns[1:] != times_ns[:-1])))
+
+    def lines(self) -> Any:
+        """Return an Arrow array with one line for each series and time."""
+        if not len(self._order):
+            return pa.array([], _BYTES)
+        starts = self._line_starts()
+        values = pa.concat_arrays([_value_texts(each.type, self._as_utf8(each)) for each in self._cells])
+        names = pa.array([field.text for field in self._fields], _BYTES)
+        fields = pc.binary_join_element_wise(names.take(pa.array(self._key)), values.take(pa.array(self._order)), b"")
+        rows = pa.ListArray.from_arrays(pa.array(np.append(starts, len(self._order)), _OFFSET), fields)
+        series = pa.array([name.text for name in self._series], _BYTES)
+        lines = pc.binary_join_element_wise(
+            series.take(pa.array(self._series_of_key[self._key[starts]])),
+            pc.binary_join(rows, b","),
+            pa.array(self._times_ns[starts]).cast(_TEXT).cast(_BYTES),
+            b" ",
+        )
+        return pc.binary_join_element_wise(lines, b"", b"\n")
+
+    def totals(self, line_limit: int | None = None) -> Totals:
+        """Return the totals of all lines, or of the first ``line_limit`` lines."""
+        stop = len(self._order)
+        if line_limit is not None and line_limit < len(starts := self._line_starts()):
+            stop = min(stop, int(starts[line_limit]))
+        if not stop:
+            return Totals()
+        types = np.zeros(len(self._fields), np.int64)
+        numbers = []
+        for each in self._cells:
+            types[each.keys] = each.type
+            is_number = each.type not in (BlockType.STRING, BlockType.BOOLEAN)
+            numbers.append(each.values.astype(np.float64) if is_number else np.zeros(len(each.keys)))
+        counts = np.bincount(self._key[:stop], minlength=len(types))
+        sums = np.bincount(self._key[:stop], np.concatenate(numbers)[self._order[:stop]], len(types))
+        columns = (self._series_of_key.tolist(), self._fields, types.tolist(), counts.tolist(), sums.tolist())
+        keys = [
+            KeyTotal(self._series[number].plain, field.plain, BlockType(kind), count, total)
+            for number, field, kind, count, total in zip(*columns, strict=True)
+            if count
+        ]
+        return Totals(keys, int(self._times_ns[:stop].min()), int(self._times_ns[:stop].max()))
+
+    def _as_utf8(self, cells: Cells) -> Any:
+        """Return the values with all strings in UTF-8. InfluxDB stores any bytes, but DSDB does not."""
+        try:
+            if cells.type is BlockType.STRING:
+                cells.values.cast(_TEXT)
+        except pa.ArrowInvalid:
+            texts = [text_of(value) for value in cells.values.to_pylist()]
+            self.recoded = self.recoded or next((text for text in texts if isinstance(text, Recoded)), "")
+            return pa.array([text.encode() for text in texts], _BYTES)
+        return cells.values
 
 
 def bodies(lines: Any, done: int) -> Iterator[Body]:
@@ -121,43 +152,37 @@ def bodies(lines: Any, done: int) -> Iterator[Body]:
         done = following
 
 
-def _as_utf8(texts: Sequence[bytes]) -> Sequence[bytes]:
-    """InfluxDB stores other bytes as they come; DSDB takes UTF-8 only."""
-    try:
-        b"\n".join(texts).decode()
-    except UnicodeDecodeError:
-        return [text_of(text).encode() for text in texts]
-    return texts
-
-
-def _split_keys(keys: Sequence[bytes]) -> tuple[Any, Any, NDArray[np.int64]]:
-    """All series; the beginning ``name=`` of each field; and the number of the series of each key."""
-    series: list[bytes] = []
-    names = []
-    numbers = []
+def _split_keys(keys: Sequence[bytes]) -> tuple[list[Name], list[Name], NDArray[np.int64]]:
+    """Return all series, the field of each key, and the index of the series of each key."""
+    series: list[Name] = []
+    converted: dict[bytes, Name] = {}
+    fields, numbers, previous = [], [], None
     for key in keys:
         one, _, name = key.partition(FIELD_SEPARATOR)
-        if not series or series[-1] != one:
-            series.append(one)
-        names.append(_SPECIAL.sub(rb"\\\1", name) + b"=")
+        if one != previous:
+            series.append(series_name(one))
+            previous = one
+        if name not in converted:
+            converted[name] = field_name(name)
+        fields.append(converted[name])
         numbers.append(len(series) - 1)
-    return pa.array(series, _BYTES), pa.array(names, _BYTES), np.array(numbers, np.int64)
+    return series, fields, np.array(numbers, np.int64)
+
+
+def _expressible(cells: Cells) -> NDArray[np.bool_]:
+    """Return which values line protocol can express. DSDB has no unsigned integers, so these must fit a signed one."""
+    if cells.type is BlockType.FLOAT:
+        return np.asarray(np.isfinite(cells.values))
+    return np.asarray(cells.values >= 0) if cells.type is BlockType.UNSIGNED else np.ones(len(cells.keys), np.bool_)
 
 
 def _value_texts(kind: BlockType, values: Any) -> Any:
-    """The values as line protocol has them; null for one that it cannot express."""
+    """Return the values as line protocol."""
     if kind is BlockType.STRING:
-        try:
-            values.cast(_TEXT)
-        except pa.ArrowInvalid:
-            values = pa.array(_as_utf8(values.to_pylist()), _BYTES)
         escaped = pc.replace_substring(pc.replace_substring(values, "\\", "\\\\"), '"', '\\"')
         return pc.binary_join_element_wise(b'"', escaped, b'"', b"")
     found = pa.array(values)
     if kind is BlockType.BOOLEAN:
         return pc.if_else(found, b"true", b"false").cast(_BYTES)
-    if kind is BlockType.FLOAT:
-        return pc.if_else(pc.is_finite(found), found, None).cast(_TEXT).cast(_BYTES)
-    # DSDB has no unsigned integers, so those that no signed one can be are left out.
-    signed = pc.if_else(pc.greater_equal(found, 0), found, None) if kind is BlockType.UNSIGNED else found
-    return pc.binary_join_element_wise(signed.cast(_TEXT).cast(_BYTES), b"i", b"")
+    texts = found.cast(_TEXT).cast(_BYTES)
+    return texts if kind is BlockType.FLOAT else pc.binary_join_element_wise(texts, b"i", b"")

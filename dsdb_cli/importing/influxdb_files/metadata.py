@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeAlias
 
 from dsdb_cli.importing.influxdb_files.number_blocks import DamagedBlock, read_varint
-from dsdb_cli.importing.schema import Database, Policy, User
+from dsdb_cli.importing.schema import Database, Policy, ShardGroup, User
+from dsdb_cli.importing.source import Mistake
 
 Message: TypeAlias = "dict[int, list[int | bytes]]"
 """The values of each field of a protobuf message, by its number."""
@@ -17,12 +19,46 @@ _PRIVILEGES = {1: "READ", 2: "WRITE", 3: "ALL"}
 
 # Numbers of fields in the messages of InfluxDB's meta.proto; the name of anything is its first one.
 _NAME = 1
-_DATABASES, _USERS = 5, 6
+_INDEX, _CLUSTER_ID, _DATABASES, _USERS, _MAX_SHARD_ID = 2, 3, 5, 6, 9
 _DEFAULT_POLICY, _POLICIES, _CONTINUOUS_QUERIES = 2, 3, 4
-_DURATION, _SHARD_DURATION = 2, 3
+_DURATION, _SHARD_DURATION, _REPLICATION, _GROUPS, _SUBSCRIPTIONS = 2, 3, 4, 5, 6
+_ID, _START, _END, _DELETED_AT, _SHARDS = 1, 2, 3, 4, 5
 _QUERY = 2
 _ADMIN, _PRIVILEGES_OF_USER = 3, 4
 _PRIVILEGE = 2
+
+
+@dataclass(frozen=True, slots=True)
+class Metadata:
+    """The metadata of a server. ``index`` increases with every change."""
+
+    databases: list[Database]
+    users: list[User]
+    cluster_id: int
+    index: int
+    max_shard_id: int
+
+    @property
+    def shard_places(self) -> dict[int, tuple[str, str]]:
+        """The database and the retention policy of each shard, by its ID."""
+        return {
+            number: (database.name, policy.name)
+            for database in self.databases
+            for policy in database.policies
+            for group in policy.groups
+            for number in group.shard_ids
+        }
+
+
+def load_metadata(file: Path | None, directory: Path | None = None) -> Metadata | Mistake:
+    """Read a metadata file, or describe why that fails. ``file`` is None if ``directory`` has none."""
+    unknown = "continuous queries, users and the durations of retention policies are not known"
+    if file is None:
+        return Mistake(str(directory), f"the metadata is missing, so {unknown}")
+    try:
+        return read_metadata(file.read_bytes())
+    except (DamagedBlock, OSError) as error:
+        return Mistake(str(file), f"the metadata cannot be read, so its {unknown}: {error}")
 
 
 def is_backup_of_metadata(path: Path) -> bool:
@@ -31,23 +67,45 @@ def is_backup_of_metadata(path: Path) -> bool:
         return file.read(len(_BACKUP_HEADER)) == _BACKUP_HEADER
 
 
-def read_metadata(data: bytes) -> tuple[list[Database], list[User]]:
-    """The databases and users. Raises DamagedBlock."""
+def read_metadata(data: bytes) -> Metadata:
+    """Decode the metadata. Raises DamagedBlock."""
     if data.startswith(_BACKUP_HEADER):  # influxd backup without -portable: the length follows, then the message
         data = data[16 : 16 + int.from_bytes(data[8:16])]
     message = _read(data)
     if message.get(1) and isinstance(message[1][0], bytes):  # influxd backup -portable wraps it once more
         message = _read(message[1][0])
-    return [_database(found) for found in _messages(message, _DATABASES)], [
-        _user(found) for found in _messages(message, _USERS)
+    if _CLUSTER_ID not in message:
+        raise DamagedBlock("it is not metadata of InfluxDB 1.x")
+    return Metadata(
+        [_database(found) for found in _messages(message, _DATABASES)],
+        [_user(found) for found in _messages(message, _USERS)],
+        *(_number(message, field) for field in (_CLUSTER_ID, _INDEX, _MAX_SHARD_ID)),
+    )
+
+
+def _policy(message: Message) -> Policy:
+    groups = [
+        ShardGroup(
+            _number(group, _ID),
+            _number(group, _START),
+            _number(group, _END),
+            tuple(_number(shard, _ID) for shard in _messages(group, _SHARDS)),
+        )
+        for group in _messages(message, _GROUPS)
+        if not _number(group, _DELETED_AT)
     ]
+    return Policy(
+        _text(message, _NAME),
+        _number(message, _DURATION),
+        _number(message, _SHARD_DURATION),
+        _number(message, _REPLICATION),
+        tuple(sorted(groups)),
+        tuple(_text(subscription, _NAME) for subscription in _messages(message, _SUBSCRIPTIONS)),
+    )
 
 
 def _database(message: Message) -> Database:
-    policies = tuple(
-        Policy(_text(policy, _NAME), _number(policy, _DURATION), _number(policy, _SHARD_DURATION))
-        for policy in _messages(message, _POLICIES)
-    )
+    policies = tuple(map(_policy, _messages(message, _POLICIES)))
     queries = tuple(_text(query, _QUERY) for query in _messages(message, _CONTINUOUS_QUERIES))
     return Database(_text(message, _NAME), _text(message, _DEFAULT_POLICY), policies, queries)
 
@@ -90,7 +148,7 @@ def _messages(message: Message, field: int) -> list[Message]:
 
 def _number(message: Message, field: int) -> int:
     value = message.get(field, [0])[0]
-    return value if isinstance(value, int) else 0
+    return (value + (1 << 63)) % (1 << 64) - (1 << 63) if isinstance(value, int) else 0
 
 
 def _text(message: Message, field: int) -> str:

@@ -17,7 +17,7 @@ import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
 
-from dsdb_cli.importing.influxdb_files.lines import Cells, Written, write_lines
+from dsdb_cli.importing.influxdb_files.lines import Cells, MergedCells
 from dsdb_cli.importing.influxdb_files.number_blocks import DamagedBlock, decode_integers, decode_times
 from dsdb_cli.importing.influxdb_files.tombstones import FIRST_NS, Deleted
 from dsdb_cli.importing.influxdb_files.tsm_file import FIELD_SEPARATOR, Block, BlockPlace, BlockType, DamagedFile
@@ -57,7 +57,7 @@ class Batch(NamedTuple):
     """Some points; ``start`` leads to the same batch again."""
 
     start: Start
-    written: Written
+    cells: MergedCells
 
 
 class _Run(NamedTuple):
@@ -176,7 +176,7 @@ class ShardReader:
         for run in runs:
             groups.setdefault((run.block.type, run.block.times is None), []).append(run)
         cells = [found for group in groups.values() for found in self._decode(group, numbers)]
-        return Batch(parts[0].start, write_lines(cells, keys))
+        return Batch(parts[0].start, MergedCells(cells, keys))
 
     def _decode(self, runs: list[_Run], numbers: dict[bytes, int]) -> list[Cells]:
         """The values of blocks of one type. If they cannot be decoded together, the damaged ones are looked for."""

@@ -72,7 +72,7 @@ class TsmFile:
     def __init__(self, name: str, file: IO[bytes], deleted: Deleted) -> None:
         self.name = name
         self.deleted = deleted
-        self._file = file
+        self.file = file
         self._number = file.fileno()
         size = os.fstat(self._number).st_size
         if size < len(_HEADER) + _FOOTER_BYTES or self._read(0, len(_HEADER)) != _HEADER:

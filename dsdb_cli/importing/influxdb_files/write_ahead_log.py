@@ -1,14 +1,17 @@
 """Reads the write-ahead log of a shard: the points and deletions that are not in a TSM file yet.
 
-A server that could not write files any more leaves a log of any size behind. So its points are given in groups of
-bounded size. Deletions are read first, because each concerns the points before it.
+A server that could not write files any more leaves a log of any size behind. So its points are sorted in groups of
+bounded size, and all groups but the last are kept in temporary files. Deletions are read first, because each
+concerns the points before it.
 """
 
 from __future__ import annotations
 
 import os
 import struct
+import tempfile
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack
 from typing import IO, Any, NamedTuple, TypeAlias
 
 import numpy as np
@@ -19,6 +22,7 @@ from dsdb_cli.importing.influxdb_files.number_blocks import DamagedBlock
 from dsdb_cli.importing.influxdb_files.tombstones import FIRST_NS, LAST_NS, Deleted
 from dsdb_cli.importing.influxdb_files.tsm_file import Block, BlockPlace, BlockType
 from dsdb_cli.importing.influxdb_files.value_blocks import unpack_snappy
+from dsdb_cli.importing.source import SourceError
 
 GROUP_BYTES = 256 << 20
 """Memory for the points of a group: those of a log that InfluxDB moves into files in time, by its default settings."""
@@ -71,21 +75,37 @@ class LogGroup:
     name = "the write-ahead log"
 
     def __init__(self, records: dict[tuple[bytes, BlockType], list[bytes]]) -> None:
-        self._records = sorted(records.items(), key=lambda item: item[0])
         self.deleted: Deleted = {}  # later entries are applied already
-        self.size_bytes = sum(len(record) for _, found in self._records for record in found)
+        self.size_bytes = 0
+        self._index: list[tuple[bytes, BlockType, int, BlockPlace]] = []
+        self._blocks: list[bytes] = []
+        self._offsets: list[int] = []
+        self._file: IO[bytes] | None = None
+        for key, kind in sorted(records):
+            if found := records.pop((key, kind)):
+                times = [_TIME.unpack_from(record)[0] for record in found]
+                self._blocks.append(b"".join(found))
+                place = BlockPlace(min(times), max(times), len(self._index), len(self._blocks[-1]))
+                self._index.append((key, kind, len(found), place))
+                self._offsets.append(self.size_bytes)
+                self.size_bytes += place.size_bytes
+
+    def move_to(self, file: IO[bytes]) -> None:
+        """Keep the values in an empty file instead of in memory. Raises OSError."""
+        file.writelines(self._blocks)
+        file.flush()
+        self._file, self._blocks = file, []
 
     def fields(self) -> Iterator[tuple[bytes, list[BlockPlace]]]:
-        """Each key with its only block."""
-        for number, ((key, _), records) in enumerate(self._records):
-            if records:
-                times = [_TIME.unpack_from(record)[0] for record in records]
-                yield key, [BlockPlace(min(times), max(times), number, sum(map(len, records)))]
+        """Yield each key with its only block."""
+        return ((key, [place]) for key, _, _, place in self._index)
 
     def block(self, place: BlockPlace) -> Block:
-        """The times and values of a key."""
-        (_, kind), records = self._records[place.offset]
-        return Block(kind, len(records), None, b"".join(records))
+        """Return the times and values of a key."""
+        _, kind, length, _ = self._index[place.offset]
+        if self._file is None:
+            return Block(kind, length, None, self._blocks[place.offset])
+        return Block(kind, length, None, os.pread(self._file.fileno(), place.size_bytes, self._offsets[place.offset]))
 
 
 class WriteAheadLog:
@@ -95,8 +115,8 @@ class WriteAheadLog:
         self._files = files
         self._report = report
 
-    def groups(self) -> Iterator[LogGroup]:
-        """All points that no later entry deletes. What is damaged is reported and left out."""
+    def layers(self, opened: ExitStack) -> Iterator[LogGroup]:
+        """Yield all points that no later entry deletes. Corrupt entries are reported and skipped."""
         deletions = self._deletions()
         found: dict[tuple[bytes, BlockType], list[bytes]] = {}
         size_bytes = 0
@@ -114,7 +134,7 @@ class WriteAheadLog:
                 continue
             size_bytes += len(content)
             if size_bytes > GROUP_BYTES:
-                yield LogGroup(found)
+                yield _in_file(LogGroup(found), opened)
                 found, size_bytes = {}, 0
         if found:
             yield LogGroup(found)
@@ -149,6 +169,17 @@ class WriteAheadLog:
                 yield _Entry(number, kind, name, offset, lambda: os.pread(descriptor, length, start))  # noqa: B023
                 number += 1
                 offset = start + length
+
+
+def _in_file(group: LogGroup, opened: ExitStack) -> LogGroup:
+    try:
+        group.move_to(opened.enter_context(tempfile.TemporaryFile()))  # noqa: SIM115 - closed with the shard
+    except OSError as error:
+        raise SourceError(
+            f"Cannot sort the write-ahead log of a shard in {tempfile.gettempdir()}: {error.strerror}. "
+            "Set TMPDIR to a directory with more free space."
+        ) from error
+    return group
 
 
 def _written(data: bytes) -> Iterator[tuple[bytes, BlockType, list[bytes]]]:

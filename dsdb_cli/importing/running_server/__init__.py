@@ -1,8 +1,15 @@
 """Copies from a running InfluxDB 1.x or DSDB over HTTP.
 
-``source`` reads databases and policies in turn. ``plan`` divides a policy into requests of bounded size: in each a
-field has one type, because in InfluxDB 1.x a type holds for a shard. ``reader`` has several requests answered at the
-same time, ``answers`` divides what arrives into documents, and ``rows`` makes line protocol of them.
+::
+
+    source                          reads databases and retention policies in turn
+    inventory                       lists and counts the server again, for the final verification
+    plan, parallel                  divide a retention policy into requests of bounded size, and run them
+    overlaps                        reads every type of a field if shard groups overlap
+    reader, rows                    run the statements of a request and convert their rows to line protocol
+    catalog, counts                 SHOW statements; counts and sums of measurements
+    selects                         splits a SELECT that exceeds a limit of the server
+    connection, answers, old_text   send queries and decode their chunked responses
 """
 
 from __future__ import annotations

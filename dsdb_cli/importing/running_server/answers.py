@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 import msgspec
@@ -16,8 +16,13 @@ _MAX_DOCUMENT_BYTES = 64 << 20
 """More than a chunk of an answer has."""
 
 
-def documents(pieces: Iterable[bytes], content_type: str) -> Iterator[Any]:
-    """The documents of an answer. Raises ValueError for a broken one."""
+def documents(
+    pieces: Iterable[bytes], content_type: str, on_recoded: Callable[[str], None] = lambda _: None
+) -> Iterator[Any]:
+    """Yield the documents of a response, and pass each string that is not UTF-8 to ``on_recoded``.
+
+    Raises ValueError for a malformed document.
+    """
     if content_type != MSGPACK:
         yield from map(msgspec.json.decode, _lines(pieces))
         return
@@ -25,7 +30,7 @@ def documents(pieces: Iterable[bytes], content_type: str) -> Iterator[Any]:
     for part in _packed(pieces):
         held += part
         try:
-            document = _unpacked(held)
+            document = _unpacked(held, on_recoded)
         except ValueError:
             # A text may hold what looks like a beginning. The rest of its document follows then.
             if len(held) > _MAX_DOCUMENT_BYTES:
@@ -34,14 +39,14 @@ def documents(pieces: Iterable[bytes], content_type: str) -> Iterator[Any]:
         yield document
         held = b""
     if held:
-        _unpacked(held)
+        _unpacked(held, on_recoded)
 
 
-def _unpacked(document: bytes) -> Any:
+def _unpacked(document: bytes, on_recoded: Callable[[str], None]) -> Any:
     try:
         return msgspec.msgpack.decode(document)
     except UnicodeDecodeError:
-        return old_text.decode(document)
+        return old_text.decode(document, on_recoded)
 
 
 def _packed(pieces: Iterable[bytes]) -> Iterator[bytes]:

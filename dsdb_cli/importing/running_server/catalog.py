@@ -1,96 +1,81 @@
-"""What a running server says about its databases, shards, measurements and users."""
+"""Lists the databases, shard groups, measurements and users of a running server."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
 
-from dsdb_cli.importing.running_server.connection import REQUESTS_AT_ONCE, OldServer
-from dsdb_cli.importing.running_server.plan import STATEMENTS_PER_REQUEST, Measurement, Span
-from dsdb_cli.importing.schema import Database, Policy, User
-from dsdb_cli.importing.totals import source_text
-from dsdb_cli.output.results import Series
+from dsdb_cli.importing.names import Recoded
+from dsdb_cli.importing.running_server.connection import Server
+from dsdb_cli.importing.running_server.plan import Measurement
+from dsdb_cli.importing.schema import Database, Policy, ShardGroup, User
 from dsdb_cli.shell.command_parser import quote_identifier
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.timestamps import parse_time
 
+_Value = TypeVar("_Value")
 _DURATION = re.compile(r"(?:(\d+)h)?(?:(\d+)m)?(?:(\d+)s)?")
 
 
-def read_databases(server: OldServer) -> list[Database]:
-    """Databases with their policies and continuous queries."""
-    queries: dict[str, tuple[str, ...]] = {}
-    for series in server.show("SHOW CONTINUOUS QUERIES"):
-        queries[series.name] = tuple(str(row["query"]) for row in _rows([series]))
-    names = [str(row["name"]) for row in _rows(server.show("SHOW DATABASES"))]
-    return [_read_database(server, name, queries.get(name, ())) for name in names]
+def read_databases(server: Server) -> list[Database]:
+    """Return the databases with their retention policies, shard groups, subscriptions and continuous queries."""
+    queries = server.show("SHOW CONTINUOUS QUERIES")
+    subscriptions = server.show("SHOW SUBSCRIPTIONS")
+    groups: dict[tuple[str, str], set[ShardGroup]] = {}
+    for _, row in server.show("SHOW SHARDS"):
+        group = ShardGroup(row["shard_group"], parse_time(row["start_time"]), parse_time(row["end_time"]))
+        groups.setdefault((row["database"], row["retention_policy"]), set()).add(group)
+    databases = []
+    for name in (row["name"] for _, row in server.show("SHOW DATABASES")):
+        rows = [row for _, row in server.show(f"SHOW RETENTION POLICIES ON {quote_identifier(name)}")]
+        policies = tuple(
+            Policy(
+                row["name"],
+                duration_ns(row["duration"]),
+                duration_ns(row["shardGroupDuration"]),
+                row["replicaN"],
+                tuple(sorted(groups.get((name, row["name"]), ()))),
+                tuple(one["name"] for of, one in subscriptions if (of, one["retention_policy"]) == (name, row["name"])),
+            )
+            for row in rows
+        )
+        default = next((row["name"] for row in rows if row["default"]), "")
+        databases.append(Database(name, default, policies, tuple(row["query"] for of, row in queries if of == name)))
+    return databases
 
 
-def _read_database(server: OldServer, name: str, queries: tuple[str, ...]) -> Database:
-    rows = list(_rows(server.show(f"SHOW RETENTION POLICIES ON {quote_identifier(name)}")))
-    policies = tuple(
-        Policy(str(row["name"]), duration_ns(str(row["duration"])), duration_ns(str(row["shardGroupDuration"])))
-        for row in rows
-    )
-    default = next((str(row["name"]) for row in rows if row["default"]), "")
-    return Database(name, default, policies, queries)
-
-
-def read_users(server: OldServer) -> list[User]:
-    """Users with their privileges."""
+def read_users(server: Server) -> list[User]:
+    """Return the users with their privileges."""
     users = []
-    for row in _rows(server.show("SHOW USERS")):
-        name = str(row["user"])
-        grants = _rows(server.show(f"SHOW GRANTS FOR {quote_identifier(name)}"))
-        privileges = {str(grant["database"]): str(grant["privilege"]).removesuffix(" PRIVILEGES") for grant in grants}
+    for _, row in server.show("SHOW USERS"):
+        grants = server.show(f"SHOW GRANTS FOR {quote_identifier(row['user'])}")
+        privileges = {grant["database"]: grant["privilege"].removesuffix(" PRIVILEGES") for _, grant in grants}
         kept = {database: privilege for database, privilege in privileges.items() if privilege != "NO"}
-        users.append(User(name, bool(row["admin"]), kept))
+        users.append(User(row["user"], bool(row["admin"]), kept))
     return users
 
 
-def read_shards(server: OldServer, database: str, policy: str) -> list[Span]:
-    """The ranges of time of the shards of a policy."""
-    return [
-        Span(parse_time(str(row["start_time"])), parse_time(str(row["end_time"])))
-        for row in _rows(server.show("SHOW SHARDS"))
-        if (row["database"], row["retention_policy"]) == (database, policy)
-    ]
-
-
-def read_measurements(server: OldServer, database: str, policy: str, shards: Sequence[Span]) -> list[Measurement]:
-    """The measurements of a policy with their types, and the number of their values in the range of the shards."""
-    found = []
+def read_measurements(server: Server, database: str, policy: str) -> list[Measurement]:
+    """Return the measurements of a retention policy with the types of their fields."""
+    found: dict[str, dict[str, frozenset[FieldType]]] = {}
     # With FROM and a regular expression InfluxDB takes minutes for hundreds of measurements in many shards.
-    for series in server.show("SHOW FIELD KEYS", database, policy):
-        types: dict[str, frozenset[FieldType]] = {}
-        for row in _rows([series]):
-            name = str(row["fieldKey"])
-            types[name] = types.get(name, frozenset()) | {FieldType(row["fieldType"])}
-        found.append(Measurement(series.name, types))
-    span = f"time >= {shards[0].start_ns} AND time < {shards[-1].end_ns}"
-    size = min(STATEMENTS_PER_REQUEST, -(-len(found) // REQUESTS_AT_ONCE)) or 1
-    parts = [found[start : start + size] for start in range(0, len(found), size)]
-    with ThreadPoolExecutor(REQUESTS_AT_ONCE) as pool:
-        sources = [[source_text(database, policy, measurement.name) for measurement in part] for part in parts]
-        counts = [[f"SELECT count(*) FROM {name} WHERE {span}" for name in names] for names in sources]  # noqa: S608
-        results = [result for answer in pool.map(server.ask, counts) for result in answer]
-    counted = []
-    for measurement, result in zip(found, results, strict=True):
-        values = sum(int(value) for series in result.series for value in series.values[0][1:] if value is not None)
-        if values:
-            counted.append(Measurement(measurement.name, measurement.types, values))
-    return counted
+    for name, row in server.show("SHOW FIELD KEYS", database, policy):
+        types = found[name] = _take(found, name) or {}
+        kind = FieldType.INTEGER if row["fieldType"] == "unsigned" else FieldType(row["fieldType"])
+        types[row["fieldKey"]] = (_take(types, row["fieldKey"]) or frozenset()) | {kind}
+    return [Measurement(name, types) for name, types in found.items()]
+
+
+def _take(found: dict[str, _Value], name: str) -> _Value | None:
+    """Return the entry of a name. If a name exists in UTF-8 and in another encoding, the recoded name becomes the key.
+
+    The regular expression for a recoded name matches both.
+    """
+    return found.pop(name, None) if isinstance(name, Recoded) else found.get(name)
 
 
 def duration_ns(text: str) -> int:
-    """Nanoseconds of a duration as Go prints it, such as ``168h0m0s``."""
+    """Return the nanoseconds of a duration as Go prints it, such as ``168h0m0s``."""
     match = _DURATION.fullmatch(text)
     hours, minutes, seconds = (int(part or 0) for part in match.groups()) if match else (0, 0, 0)
     return ((hours * 60 + minutes) * 60 + seconds) * 1_000_000_000
-
-
-def _rows(series: Sequence[Series]) -> Iterator[dict[str, object]]:
-    for one in series:
-        for values in one.values:
-            yield dict(zip(one.columns, values, strict=True))

@@ -1,89 +1,135 @@
-"""Questions to the server that is copied."""
+"""Sends queries to a server and checks that each response is complete and current."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import time
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import urlencode
 
 from dsdb_cli.errors import BadAnswer
 from dsdb_cli.importing.running_server.answers import MSGPACK, documents
 from dsdb_cli.importing.source import SourceError
-from dsdb_cli.output.results import Result, Series
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.pool import ClientPool
-from dsdb_cli.server.retry import retry
+from dsdb_cli.server.retry import retry, retry_wait_s
 from dsdbd.errors import STALE_RESULT
 
 REQUESTS_AT_ONCE = 3
 """More would hardly be quicker, and would leave the server little for others."""
 _ROWS_PER_CHUNK = 10_000
+_BUSY = "max-concurrent-queries limit exceeded"
 
 
-class OldServer:
-    """A running InfluxDB 1.x or DSDB. Any thread may ask."""
+class QueryFailed(SourceError):
+    """A server did not return a usable result; ``cause`` is the reason without any advice."""
+
+    def __init__(self, message: str, cause: str) -> None:
+        super().__init__(message)
+        self.cause = cause
+
+
+class Server:
+    """A running InfluxDB 1.x or DSDB. Safe for threads.
+
+    Every response is requested in chunks, because ``max-row-limit`` truncates all other responses. ``recoded`` is an
+    example of the strings that were not valid UTF-8, if there were any.
+    """
 
     def __init__(self, client: Client) -> None:
         self._clients = ClientPool(client)
+        self.recoded = ""
 
     @property
     def url(self) -> str:
-        """Where it is."""
+        """The address of the server."""
         return self._clients.endpoint.url
 
-    def ask(self, statements: Iterable[str], database: str = "", policy: str = "") -> list[Result]:
-        """The result of each statement. Raises SourceError where the server refuses them as a whole."""
-        text = "; ".join(statements)
-        with self._clients.client() as client:
-            response = retry(lambda: client.query(text, database=database, retention_policy=policy, epoch="ns"))
-        if response.error is not None:
-            raise SourceError(f"{self.url} refuses to be read: {response.error}. {_advice(response.error)}")
-        self._reject_stale(response.warnings())
-        return response.results
+    def show(self, statement: str, database: str = "", policy: str = "") -> list[tuple[str, dict[str, Any]]]:
+        """Return all rows of a statement, each with the name of its series. Raises QueryFailed."""
+        rows = []
+        for result in self.stream([statement], database, policy):
+            if error := result.get("error"):
+                raise QueryFailed(f"{self.url} rejects {statement}: {error}. {_advice(error)}", error)
+            for series in result.get("series") or ():
+                name, columns = series.get("name", ""), series.get("columns") or ()
+                rows += [(name, dict(zip(columns, row, strict=True))) for row in series.get("values") or ()]
+        return rows
 
-    def show(self, statement: str, database: str = "", policy: str = "") -> list[Series]:
-        """The series of one statement. Raises SourceError where the server refuses it."""
-        result = self.ask([statement], database, policy)[0]
-        if result.error is not None:
-            raise SourceError(f"{self.url} refuses {statement}: {result.error}. {_advice(result.error)}")
-        return result.series
+    def stream(self, statements: Sequence[str], database: str = "", policy: str = "") -> Iterator[Mapping[str, Any]]:
+        """Yield the chunks of the results, with ``statement_id`` and ``series``. A chunk with ``error`` is the last.
 
-    def stream(self, statements: Iterable[str]) -> Iterator[Any]:
-        """Parts of the results as they arrive: mappings with ``statement_id``, ``series`` and ``error``."""
-        target = "/query?" + urlencode({"epoch": "ns", "chunked": "true", "chunk_size": _ROWS_PER_CHUNK})
-        body = urlencode({"q": "; ".join(statements)}, errors="surrogateescape").encode()
+        Raises QueryFailed if the request fails as a whole, or if a result is truncated or stale.
+        """
+        tries = 0
+        while True:
+            chunks = self._chunks(statements, database, policy)
+            first = next(chunks)
+            tries += 1
+            if _BUSY not in first.get("error", "") or (wait_s := retry_wait_s(tries, None)) is None:
+                yield first
+                yield from chunks
+                return
+            time.sleep(wait_s)
+
+    def _chunks(self, statements: Sequence[str], database: str, policy: str) -> Iterator[Mapping[str, Any]]:
+        finished, failure = 0, None
+        for result in self._results("; ".join(statements), database, policy):
+            if failure is not None or "error" in result:
+                failure = failure or result
+                continue
+            for message in result.get("messages") or ():
+                if STALE_RESULT in (warning := message["text"]):
+                    raise QueryFailed(
+                        f"{self.url} cannot be copied completely: {warning}. If its other nodes cannot be started, "
+                        "copy what it has with `dsdb export -allow-stale`.",
+                        warning,
+                    )
+            is_partial = result.get("partial") or any(one.get("partial") for one in (result.get("series") or ())[-1:])
+            # A chunk may continue the previous result, but must not skip a result or follow an unfinished one.
+            number = result.get("statement_id", finished)
+            if number > finished:
+                break
+            finished = number + (not is_partial)
+            yield result
+        if failure is not None:
+            yield failure
+        elif finished < len(statements):
+            cause = f"the result of {statements[finished][:200]} is truncated"
+            raise QueryFailed(f"{self.url}: {cause}. Set max-row-limit = 0 in its configuration and retry.", cause)
+
+    def _results(self, text: str, database: str, policy: str) -> Iterator[Any]:
+        parameters = {"db": database, "rp": policy, "epoch": "ns", "chunked": "true", "chunk_size": _ROWS_PER_CHUNK}
+        target = "/query?" + urlencode({name: value for name, value in parameters.items() if value})
+        body = urlencode({"q": text}, errors="surrogateescape").encode()
         headers = {
             "Content-Type": "application/x-www-form-urlencoded",
-            "Accept": MSGPACK,  # a server that does not know it answers in JSON
-            "Accept-Encoding": "identity",  # packing costs both sides more than a local network gains
+            "Accept": MSGPACK,  # a server that does not know it responds in JSON
+            "Accept-Encoding": "identity",  # compression costs both sides more than a local network gains
         }
         with self._clients.client() as client:
             answer = retry(lambda: client.open("POST", target, body, headers))
             try:
-                for document in documents(client.pieces(answer), answer.headers.get_content_type()):
-                    if "error" in document:
-                        raise SourceError(f"{self.url} refuses to be read: {document['error']}")
-                    for result in document["results"]:
-                        self._reject_stale(message["text"] for message in result.get("messages") or ())
-                        yield result
-            except (ValueError, TypeError, KeyError) as error:
-                raise BadAnswer(f"{self.url} answers with something that is no result: {error}") from error
+                for document in documents(client.pieces(answer), answer.headers.get_content_type(), self._recode):
+                    if error := document.get("error"):
+                        raise QueryFailed(f"{self.url} refuses to be read: {error}. {_advice(error)}", error)
+                    yield from document["results"]
+            except (ValueError, TypeError, KeyError, AttributeError) as error:
+                client.close()
+                raise BadAnswer(f"{self.url} returns a response that is not a query result: {error}") from error
+            except BaseException:
+                client.close()  # the rest of the response would be read as the next one
+                raise
 
-    def _reject_stale(self, warnings: Iterable[str]) -> None:
-        """Raise SourceError if a DSDB cluster warns that a result may be out of date."""
-        for warning in warnings:
-            if STALE_RESULT in warning:
-                raise SourceError(
-                    f"{self.url} cannot be copied completely: {warning}. If its other nodes cannot be started, copy "
-                    "what it has with `dsdb export -allow-stale`."
-                )
+    def _recode(self, text: str) -> None:
+        self.recoded = self.recoded or text
 
     def close(self) -> None:
-        """Close the connections; a later question opens another."""
+        """Close the connections; a later query opens a new one."""
         self._clients.close()
 
 
 def _advice(error: str) -> str:
     if "authoriz" in error or "authentic" in error:
         return "Give an administrator of that server in DSDB_SOURCE_USERNAME and DSDB_SOURCE_PASSWORD."
-    return "Its log may say more."
+    return "Its log may have details."

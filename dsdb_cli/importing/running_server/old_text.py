@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import struct
+from collections.abc import Callable
 from typing import Any
+
+from dsdb_cli.importing.names import Recoded, text_of
 
 _NUMBERS = {
     0xCA: ">f",
@@ -32,25 +35,22 @@ _SIZES = {
 }
 
 
-def text_of(raw: bytes) -> str:
-    """The text of some bytes: UTF-8, else Windows-1252, in which scripts on Windows write."""
-    for encoding in ("utf-8", "cp1252"):
-        try:
-            return raw.decode(encoding)
-        except UnicodeDecodeError:
-            continue
-    return raw.decode("latin-1")
+def decode(document: bytes, on_recoded: Callable[[str], None] = lambda _: None) -> Any:
+    """Decode one document, and pass each string that is not UTF-8 to ``on_recoded``.
 
-
-def decode(document: bytes) -> Any:
-    """Decode one document. Raises ValueError where it is cut or has a type that answers do not have."""
+    Raises ValueError if the document is truncated or has a type that responses do not have.
+    """
+    recoded: list[str] = []
     try:
-        return _value(document, 0)[0]
+        value = _value(document, 0, recoded)[0]
     except (struct.error, IndexError) as error:
         raise ValueError("the document is cut") from error
+    for text in recoded:
+        on_recoded(text)
+    return value
 
 
-def _value(document: bytes, at: int) -> tuple[Any, int]:
+def _value(document: bytes, at: int, recoded: list[str]) -> tuple[Any, int]:
     """The value that begins at ``at``, and where it ends."""
     first = document[at]
     at += 1
@@ -71,9 +71,12 @@ def _value(document: bytes, at: int) -> tuple[Any, int]:
     else:
         raise ValueError(f"type {first:#x} is no part of an answer")
     if kind == "text":
-        return text_of(document[at : at + size]), at + size
+        text = text_of(document[at : at + size])
+        if isinstance(text, Recoded):
+            recoded.append(text)
+        return text, at + size
     values = []
     for _ in range(size * (2 if kind == "map" else 1)):
-        value, at = _value(document, at)
+        value, at = _value(document, at, recoded)
         values.append(value)
     return (dict(zip(values[::2], values[1::2], strict=True)) if kind == "map" else values), at

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import groupby, pairwise
 from typing import NamedTuple
 
+from dsdb_cli.importing.schema import ShardGroup
 from dsdbd.model.field_type import FieldType
 
 VALUES_PER_REQUEST = 1_000_000
@@ -78,15 +81,59 @@ class Request:
     values: int
 
 
-def spans_of_shards(shards: Iterable[Span], wanted: Span) -> list[Span]:
-    """The ranges of the shards in order of time, as far as they are wanted; none overlaps another."""
-    spans: list[Span] = []
-    for shard in sorted(set(shards)):
-        before = Span(spans[-1].end_ns, shard.end_ns) if spans else shard
-        span = shard.within(wanted).within(before)
-        if not span.is_empty:
-            spans.append(span)
+@dataclass(frozen=True, slots=True)
+class Stage:
+    """Consecutive time ranges that are copied while the cluster has one shard duration. 0 leaves it unchanged."""
+
+    spans: Sequence[Span]
+    shard_duration_ns: int = 0
+
+    @property
+    def span(self) -> Span:
+        """The time from the start of the first range to the end of the last range."""
+        return Span(self.spans[0].start_ns, self.spans[-1].end_ns)
+
+
+def spans_of_shards(shards: Iterable[Span]) -> list[Span]:
+    """Return the time ranges that shards cover, in order and split at the start and at the end of every shard."""
+    changes: Counter[int] = Counter()
+    for shard in shards:
+        changes[shard.start_ns] += 1
+        changes[shard.end_ns] -= 1
+    spans, covering = [], 0
+    for start_ns, end_ns in pairwise(sorted(changes)):
+        covering += changes[start_ns]
+        if covering:
+            spans.append(Span(start_ns, end_ns))
     return spans
+
+
+def stages(groups: Sequence[ShardGroup], durations_ns: Mapping[int, int], wanted: Span) -> list[Stage]:
+    """Return the stages of a copy, so that the cluster creates shard groups with the bounds of ``groups``.
+
+    The cluster shortens a new shard group if it would overlap an existing one. So the groups that keep their full
+    length are copied first, and then the remaining groups in the order of their creation.
+
+    Args:
+        groups: The shard groups of the source, in the order of their creation.
+        durations_ns: The shard duration of each group by its ID; empty if the bounds do not matter.
+        wanted: The time range to copy.
+
+    """
+    pieces = spans_of_shards(Span(group.start_ns, group.end_ns) for group in groups)
+
+    def order(piece: Span) -> tuple[int, int]:
+        if not durations_ns:
+            return 0, 0
+        group = next(one for one in groups if one.start_ns <= piece.start_ns < one.end_ns)
+        duration_ns = durations_ns[group.id]
+        return 0 if piece.end_ns - piece.start_ns == duration_ns else group.id, duration_ns
+
+    found = []
+    for (rank, duration_ns), run in groupby(pieces, order):
+        if spans := [span for piece in run if not (span := piece.within(wanted)).is_empty]:
+            found.append((rank, Stage(spans, duration_ns)))
+    return [stage for _, stage in sorted(found, key=lambda one: one[0])]
 
 
 def plan(measurements: Sequence[Measurement], shards: Sequence[Span], done: Done | None = None) -> Iterator[Request]:

@@ -1,4 +1,4 @@
-"""Makes line protocol of the rows of an answer, column by column."""
+"""Converts the rows of a result to line protocol, column by column."""
 
 from __future__ import annotations
 
@@ -7,58 +7,66 @@ from typing import Any
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 
-from dsdb_cli.importing.running_server.plan import Read
+from dsdb_cli.importing.names import field_problem, series_problem
 from dsdbd.model.columns import ARROW_TYPES, Column, Points
-from dsdbd.model.field_type import FieldType
+from dsdbd.model.field_type import FieldType, possible_keys
 from dsdbd.model.line_protocol.writer import format_lines, joined
 from dsdbd.model.series import Series
 
+Fields = Sequence[tuple[str, FieldType | None]]
+"""The field key and the type of each column after the time. If the type is None, it is that of the values."""
+
 
 class Rows:
-    """Rows of one statement, of any number of series of the measurement ``name``. ``columns`` begin with the time.
+    """Rows of any number of series of one measurement. ``problems`` describes the names that cannot be copied."""
 
-    ``types`` has the fields whose type is known; that of others is the type of their values.
-    """
-
-    def __init__(self, read: Read, name: str, columns: Sequence[str], types: Mapping[str, FieldType]) -> None:
-        self.read = read
-        self.name = name
-        self.columns = columns
-        self.types = types
-        self.keys: list[bytes] = []
-        self.lengths: list[int] = []
-        self.rows: list[Sequence[Any]] = []
+    def __init__(self, measurement: str, fields: Fields) -> None:
+        self.measurement = measurement
+        self.fields = fields
+        self.problems: set[str] = set()
+        self._keys: list[bytes] = []
+        self._lengths: list[int] = []
+        self._rows: list[Sequence[Any]] = []
 
     @property
     def count(self) -> int:
-        """Number of rows."""
-        return len(self.rows)
-
-    def takes(self, read: Read, name: str, columns: Sequence[str]) -> bool:
-        """Whether rows of that statement and measurement and with these columns may be added."""
-        return read is self.read and (name, columns) == (self.name, self.columns)
+        """The number of rows."""
+        return len(self._rows)
 
     def add(self, tags: Mapping[str, str], rows: Sequence[Sequence[Any]]) -> None:
-        """Add rows of a series; a tag that it does not have is empty."""
-        present = tuple(sorted((name, value) for name, value in tags.items() if value))
-        self.keys.append(Series(self.name, present).key())
-        self.lengths.append(len(rows))
-        self.rows += rows
+        """Add rows of a series. A tag that the series does not have is empty."""
+        series = Series(self.measurement, tuple(sorted((name, value) for name, value in tags.items() if value)))
+        if problem := series_problem(series):
+            self.problems.add(problem)
+            return
+        self._keys.append(series.key())
+        self._lengths.append(len(rows))
+        self._rows += rows
 
-
-def lines_of(rows: Rows) -> tuple[bytes, int]:
-    """The rows as lines, and their number."""
-    times, *cells = zip(*rows.rows, strict=True)
-    fields = {}
-    for name, values in zip(rows.columns[1:], cells, strict=True):
-        array = _array(values, rows.types.get(name))
-        if array.null_count < len(array):
-            fields[name] = Column.from_arrow(array)
-    index = np.repeat(np.arange(len(rows.keys), dtype=np.int32), rows.lengths)
-    points = Points(rows.name, rows.keys, index, np.array(times, np.int64), fields)
-    lines = format_lines(points, 0, len(times))
-    return joined(lines), len(lines)
+    def lines(self) -> tuple[bytes, int]:
+        """Return the rows as lines, and the number of lines."""
+        if not self._rows:
+            return b"", 0
+        times, *cells = zip(*self._rows, strict=True)
+        columns: dict[str, Column] = {}
+        for (name, kind), values in zip(self.fields, cells, strict=True):
+            array = _array(values, kind)
+            if array.null_count == len(array):
+                continue
+            if problem := field_problem(name):
+                self.problems.add(problem)
+                continue
+            column = Column.from_arrow(array)
+            key = possible_keys(name, column.type)[1]
+            if key in columns:  # the field key exists in two encodings
+                column = Column.from_arrow(pc.coalesce(columns[key].to_arrow(), array))
+            columns[key] = column
+        index = np.repeat(np.arange(len(self._keys), dtype=np.int32), self._lengths)
+        points = Points(self.measurement, self._keys, index, np.array(times, np.int64), columns)
+        lines = format_lines(points, 0, len(times))
+        return joined(lines), len(lines)
 
 
 def _array(values: Sequence[Any], field_type: FieldType | None) -> Any:
@@ -66,5 +74,5 @@ def _array(values: Sequence[Any], field_type: FieldType | None) -> Any:
     try:
         return pa.array(values, arrow_type)
     except pa.ArrowInvalid:
-        # JSON does not tell 1e300 from a whole number.
+        # JSON does not distinguish 1e300 from an integer.
         return pa.array([None if value is None else float(value) for value in values], arrow_type)

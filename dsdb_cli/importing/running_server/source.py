@@ -1,56 +1,99 @@
-"""The source for a running server: its databases and policies, then all points, then continuous queries and users."""
+"""The source for a running server: databases and retention policies, then points, then continuous queries and users."""
 
 from __future__ import annotations
 
 import json
 import time
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any
+from typing import NamedTuple
 
+from dsdb_cli.importing.names import recoding_note
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.running_server.catalog import read_databases, read_measurements, read_shards, read_users
-from dsdb_cli.importing.running_server.connection import REQUESTS_AT_ONCE, OldServer
+from dsdb_cli.importing.running_server.catalog import read_databases, read_measurements, read_users
+from dsdb_cli.importing.running_server.connection import REQUESTS_AT_ONCE, Server
+from dsdb_cli.importing.running_server.counts import count_values
+from dsdb_cli.importing.running_server.inventory import policy_totals
+from dsdb_cli.importing.running_server.overlaps import NUMBERS
 from dsdb_cli.importing.running_server.parallel import read_jobs
-from dsdb_cli.importing.running_server.plan import Done, Measurement, Read, Request, Span, plan, spans_of_shards
-from dsdb_cli.importing.running_server.rows import Rows, lines_of
-from dsdb_cli.importing.schema import Database, define_databases, define_queries_and_users, is_copied
+from dsdb_cli.importing.running_server.plan import Done, Measurement, Request, Span, Stage, plan, stages
+from dsdb_cli.importing.running_server.reader import Batch, PolicyReader
+from dsdb_cli.importing.schema import (
+    Database,
+    Policy,
+    ShardDurations,
+    define_databases,
+    define_queries_and_users,
+    describe_omissions,
+    is_copied,
+)
 from dsdb_cli.importing.source import Item, Mistake, Note, Points, SourceError, Total
-from dsdb_cli.importing.totals import add_up, source_text, statements
-from dsdb_cli.output.results import Result
 from dsdb_cli.server.client import Credentials
 from dsdb_cli.server.connect import connect
 from dsdb_cli.server.endpoint import split_address
-from dsdbd.model.field_type import FieldType
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
-ROWS_PER_BATCH = 20_000
 _EXPIRY_MARGIN_NS = 60_000_000_000
-"""Points that expire within this time are left: the cluster would refuse them before they arrive."""
+"""Points that expire within this time are not copied, because the cluster would reject them when they arrive."""
 _CLOCK_MARGIN_NS = 60_000_000_000
-"""So far may the clocks of clients be ahead."""
+"""The clocks of clients may be this far ahead."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Policy:
-    """A retention policy to copy, with what it holds."""
+class _Content:
+    """A retention policy to copy, with its measurements."""
 
     database: str
-    name: str
-    duration_ns: int
-    shards: Sequence[Span]
+    policy: Policy
     measurements: Sequence[Measurement]
+
+    @property
+    def target(self) -> tuple[str, str]:
+        return self.database, self.policy.name
 
     @property
     def values(self) -> int:
         return sum(measurement.values for measurement in self.measurements)
 
+    @property
+    def has_changed_types(self) -> bool:
+        return not all(measurement.has_one_type_each for measurement in self.measurements)
+
+
+class _Position(NamedTuple):
+    """How far an import is. Retention policies are copied in the order of their ``target``.
+
+    ``finished`` has the time ranges of the stages of this retention policy that are copied completely, and ``stage``
+    the time range of the stage to which ``done`` applies.
+    """
+
+    started_ns: int
+    target: tuple[str, str]
+    finished: tuple[Span, ...]
+    stage: Span
+    done: Done
+
+    def text(self) -> str:
+        return json.dumps([*self[:4], self.done.span, self.done.measurement, self.done.time_ns])
+
+    @staticmethod
+    def parse(text: str) -> _Position:
+        """Raises ValueError or TypeError for a position of another version."""
+        started_ns, (database, policy), finished, stage, span, name, time_ns = json.loads(text)
+        spans = tuple(Span(*one) for one in finished)
+        return _Position(started_ns, (database, policy), spans, Span(*stage), Done(Span(*span), name, time_ns))
+
+    def copied(self, measurement: str) -> list[Span]:
+        """Return the time ranges of a measurement of the current retention policy that are copied."""
+        done = self.done
+        end_ns = done.span.end_ns if measurement < done.measurement else done.span.start_ns
+        return [*self.finished, Span(self.stage.start_ns, done.time_ns if measurement == done.measurement else end_ns)]
+
 
 def connect_source(location: str, options: SourceOptions) -> RunningServer:
-    """The source for the server at an address such as ``http://old:8086``."""
+    """Return the source for the server at an address such as ``http://old:8086``."""
     scheme, _, rest = location.partition("://")
     login, at, address = rest.rstrip("/").rpartition("@")
     username, _, password = login.partition(":")
@@ -61,90 +104,75 @@ def connect_source(location: str, options: SourceOptions) -> RunningServer:
     credentials = Credentials(username, password) if at else options.credentials
     client, _ = connect(host, port, use_ssl=scheme == "https", unsafe_ssl=options.unsafe_ssl, credentials=credentials)
     client.close()
-    return RunningServer(OldServer(client), options)
+    return RunningServer(Server(client), options)
 
 
 class RunningServer:
     """A running InfluxDB 1.x or DSDB."""
 
-    def __init__(self, server: OldServer, options: SourceOptions) -> None:
+    def __init__(self, server: Server, options: SourceOptions) -> None:
         self._server = server
         self._options = options
-        self._policies: list[_Policy] = []
-        self._begun_ns = 0
+        self._started_ns = time.time_ns()
+        self._reported: set[Mistake] = set()
 
     def read(self, after: str = "") -> Iterator[Item]:
-        """Read everything that was written until now, also points of the future."""
+        """Read everything that was written until now, including points with future timestamps."""
         try:
-            yield from self._read(after)
+            yield from self._read(_Position.parse(after) if after else None)
         finally:
             self._server.close()
 
-    def _read(self, after: str) -> Iterator[Item]:
-        begun: Mapping[str, Any] = json.loads(after) if after else {}
-        self._begun_ns = int(begun.get("end", time.time_ns()))
-        databases = self._databases()
-        if not begun:
-            yield from define_databases(databases)
-        yield Note(f"Counting what {self._server.url} has …")
-        self._policies = [policy for database in databases for policy in self._measure(database)]
-        total = sum(policy.values for policy in self._policies)
-        yield Note(f"{total:,} values in {sum(len(policy.measurements) for policy in self._policies):,} measurements")
-        before = 0
-        names = [(policy.database, policy.name) for policy in self._policies]
-        first = names.index(tuple(begun["policy"])) if begun and tuple(begun["policy"]) in names else 0
-        for number, policy in enumerate(self._policies):
-            if number >= first:
-                done = Done(Span(*begun["span"]), *begun["done"]) if begun and number == first else None
-                yield from self._points(policy, done, before, max(total, 1))
-            before += policy.values
-        users = [] if self._options.database else read_users(self._server)
-        yield from define_queries_and_users(databases, users)
-
     def totals(self) -> Iterator[Total]:
-        """Count once more: points may have been written or deleted since.
+        """List and count the server again, independently of the copy.
 
-        Clients that went on writing do not count: their points are those between the begin of the import and now.
+        The time between the start of the import and now is excluded, because clients may have continued to write.
         """
-        before, after = Span(MIN_TIME_NS, self._begun_ns), Span(time.time_ns() + _CLOCK_MARGIN_NS, MAX_TIME_NS)
-        with ThreadPoolExecutor(REQUESTS_AT_ONCE) as pool:
-            asked = []
-            for policy in self._policies:
-                wanted = self._wanted(policy.duration_ns)
-                parts = [spans_of_shards(policy.shards, wanted.within(part)) for part in (before, after)]
-                for measurement in policy.measurements if any(parts) else ():
-                    spans = [span for shards in parts if shards for span in _spans(measurement, shards)]
-                    count = partial(self._count, policy, measurement)
-                    asked.append((policy, measurement, spans, [pool.submit(count, span) for span in spans]))
-            for policy, measurement, spans, answers in asked:
-                count_there, total = add_up(result for answer in answers for result in answer.result())
-                yield Total(policy.database, policy.name, measurement.name, count_there, total, tuple(spans))
-        self._server.close()
+        spans = (Span(MIN_TIME_NS, self._started_ns), Span(time.time_ns() + _CLOCK_MARGIN_NS, MAX_TIME_NS + 1))
+        try:
+            for database, policy in _policies(self._selected(read_databases(self._server))):
+                wanted = [span.within(self._wanted(policy)) for span in spans]
+                yield from policy_totals(self._server, database, policy, partial(_same_spans, wanted))
+        finally:
+            self._server.close()
 
     def totals_before(self, position: str) -> Iterator[Total]:
         """Return the totals of the values that an import has copied when it reaches ``position``."""
-        begun = json.loads(position)
-        span, (name, time_ns) = Span(*begun["span"]), begun["done"]
-        for database in self._databases():
-            for policy in self._measure(database):
-                is_last = [policy.database, policy.name] == begun["policy"]
-                for measurement in policy.measurements:
-                    end_ns = span.end_ns if measurement.name < name else time_ns
-                    end_ns = span.start_ns if measurement.name > name else end_ns
-                    wanted = Span(MIN_TIME_NS, min(begun["end"], end_ns if is_last else MAX_TIME_NS))
-                    if shards := spans_of_shards(policy.shards, wanted):
-                        spans = tuple(_spans(measurement, shards))
-                        count, total = add_up(one for part in spans for one in self._count(policy, measurement, part))
-                        yield Total(policy.database, policy.name, measurement.name, count, total, spans)
-                if is_last:
-                    return
+        end = _Position.parse(position)
+        try:
+            for database, policy in _policies(self._selected(read_databases(self._server))):
+                if (database, policy.name) <= end.target:
+                    wanted = self._wanted(policy).within(Span(MIN_TIME_NS, end.started_ns))
+                    spans_of = partial(_copied_spans, wanted, end if (database, policy.name) == end.target else None)
+                    yield from policy_totals(self._server, database, policy, spans_of)
+        finally:
+            self._server.close()
 
-    def _count(self, policy: _Policy, measurement: Measurement, span: Span) -> list[Result]:
-        return self._server.ask(statements(policy.database, policy.name, [measurement.name], [span]))
+    def _read(self, after: _Position | None) -> Iterator[Item]:
+        self._started_ns = after.started_ns if after else time.time_ns()
+        listed = read_databases(self._server)
+        databases = self._selected(listed)
+        yield from define_databases(databases)
+        yield Note(f"Counting the values on {self._server.url} …")
+        contents = [self._measure(database, policy) for database, policy in _policies(databases)]
+        total = sum(content.values for content in contents)
+        yield Note(f"{total:,} values in {sum(len(content.measurements) for content in contents):,} measurements")
+        before = 0
+        for content in contents:
+            if after is None or content.target >= after.target:
+                resumed = after if after and content.target == after.target else None
+                for item in self._policy(content, resumed):
+                    yield replace(item, read=(before + item.read) / total) if isinstance(item, Points) else item
+            before += content.values
+        users = [] if self._options.database else read_users(self._server)
+        yield from define_queries_and_users(databases, users)
+        yield from describe_omissions(databases, [database.name for database in listed], bool(self._options.database))
+        if self._server.recoded:
+            yield recoding_note(self._server.recoded)
 
-    def _databases(self) -> list[Database]:
+    def _selected(self, listed: Sequence[Database]) -> list[Database]:
         wanted = self._options.database
-        databases = [database for database in read_databases(self._server) if is_copied(database.name)]
+        databases = [database for database in listed if is_copied(database.name)]
         chosen = [database for database in databases if wanted in ("", database.name)]
         if wanted and not chosen:
             names = ", ".join(database.name for database in databases) or "none"
@@ -152,125 +180,114 @@ class RunningServer:
         policy = self._options.retention_policy
         if not policy:
             return chosen
-        return [
-            replace(database, policies=tuple(one for one in database.policies if one.name == policy))
-            for database in chosen
-        ]
+        chosen = [replace(one, policies=tuple(p for p in one.policies if p.name == policy)) for one in chosen]
+        if not any(database.policies for database in chosen):
+            raise SourceError(f'{self._server.url} has no retention policy "{policy}".')
+        return chosen
 
-    def _wanted(self, duration_ns: int) -> Span:
-        """The range of time to copy of a policy with that duration."""
+    def _wanted(self, policy: Policy) -> Span:
+        """Return the time range to copy of a retention policy."""
         start_ns = self._options.since_ns
-        if duration_ns:
-            start_ns = max(start_ns, time.time_ns() - duration_ns + _EXPIRY_MARGIN_NS)
-        return Span(start_ns, min(self._options.to_ns + 1, MAX_TIME_NS))
+        if policy.duration_ns:
+            start_ns = max(start_ns, time.time_ns() - policy.duration_ns + _EXPIRY_MARGIN_NS)
+        return Span(start_ns, self._options.to_ns + 1)
 
-    def _measure(self, database: Database) -> Iterator[_Policy]:
-        for policy in database.policies:
-            wanted = self._wanted(policy.duration_ns)
-            shards = spans_of_shards(read_shards(self._server, database.name, policy.name), wanted)
-            measurements = read_measurements(self._server, database.name, policy.name, shards) if shards else []
-            yield _Policy(database.name, policy.name, policy.duration_ns, shards, measurements)
+    def _measure(self, database: str, policy: Policy) -> _Content:
+        span = self._wanted(policy)
+        if span.is_empty or not policy.groups:
+            return _Content(database, policy, [])
+        wanted = [(one, [span]) for one in read_measurements(self._server, database, policy.name)]
+        target, cuts_ns = (database, policy.name), policy.boundaries_ns
+        counts = count_values(self._server, target, wanted, cuts_ns=cuts_ns, with_sums=False)
+        # A measurement that cannot be counted is still read.
+        sizes = [counted.fields.total() + bool(counted.error) for counted in counts]
+        found = [replace(one, values=size) for (one, _), size in zip(wanted, sizes, strict=True) if size]
+        return _Content(database, policy, found)
 
-    def _points(self, policy: _Policy, done: Done | None, before: int, total: int) -> Iterator[Item]:
-        """The points of a policy; ``before`` of the ``total`` values are in policies before it."""
+    def _policy(self, content: _Content, after: _Position | None) -> Iterator[Item]:
+        """Yield the points of a retention policy. Their ``read`` is the number of its values that have been read."""
+        policy, wanted = content.policy, self._wanted(content.policy)
+        if self._options.since_ns < wanted.start_ns and any(one.start_ns < wanted.start_ns for one in policy.groups):
+            yield policy.expiry_note(content.database)
+        yield from _ambiguous_numbers(content)
+        durations = ShardDurations(content.database, policy, content.has_changed_types)
+        todo = stages(policy.groups, durations.of_groups, wanted)
+        reader = PolicyReader(self._server, content.database, policy)
+        finished: tuple[Span, ...] = ()
+        values = 0.0
+        for stage in todo:
+            share = len(stage.spans) / sum(len(one.spans) for one in todo)
+            if after is None or not any(stage.span.within(span) == stage.span for span in after.finished):
+                # The position applies unless the server has new shard groups before the stage of the position.
+                resumes = after and after.stage.start_ns <= stage.span.start_ns < after.stage.end_ns
+                start = _Position(self._started_ns, content.target, finished, stage.span, Done(stage.span))
+                yield from durations.switch_to(stage.shard_duration_ns)
+                for item in self._stage(
+                    content, reader, stage, start, share, after.done if after and resumes else None
+                ):
+                    yield (
+                        replace(item, read=min(values + item.read, content.values))
+                        if isinstance(item, Points)
+                        else item
+                    )
+            finished += (stage.span,)
+            values += share * content.values
+        yield from durations.restore()
+
+    def _stage(
+        self, content: _Content, reader: PolicyReader, stage: Stage, start: _Position, share: float, done: Done | None
+    ) -> Iterator[Points | Mistake]:
+        """Yield the points of a stage, which has about ``share`` of the values of its retention policy."""
         requests: list[Request] = []
 
         def planned() -> Iterator[Request]:
-            for request in plan(policy.measurements, policy.shards, done):
+            measurements = [replace(one, values=max(1, int(one.values * share))) for one in content.measurements]
+            for request in plan(measurements, stage.spans, done):
                 requests.append(request)
                 yield request
+
+        def batches(request: Request) -> Iterator[Batch | Mistake]:
+            wanted = self._wanted(content.policy)
+            reads = [replace(read, span=read.span.within(wanted)) for read in request.reads]
+            return reader.batches([read for read in reads if not read.span.is_empty])
 
         position, values = "", 0
         complete, finished = 0, set()
         given: Counter[int] = Counter()
-        for number, item in read_jobs(
-            planned(), lambda request: _joined(self._answers(policy, request)), REQUESTS_AT_ONCE
-        ):
+        for number, item in read_jobs(planned(), batches, REQUESTS_AT_ONCE):
             if item is None:
                 finished.add(number)
                 values += requests[number].values
                 while complete in finished:
-                    position = self._position(policy, requests[complete].done)
+                    position = start._replace(done=requests[complete].done).text()
                     del given[complete]
                     complete += 1
-            elif isinstance(item, Mistake):
+            elif isinstance(item, Batch):
+                given[number] += item.points
+                yield Points(*content.target, *item, position, read=values, ordered=False, read_again=given.total())
+            elif item not in self._reported:
+                self._reported.add(item)
                 yield item
-            else:
-                body, count = item
-                given[number] += count
-                yield Points(
-                    policy.database,
-                    policy.name,
-                    body,
-                    count,
-                    position,
-                    read=min(1.0, (before + min(values, policy.values)) / total),
-                    ordered=False,
-                    read_again=given.total(),
-                )
-
-    def _position(self, policy: _Policy, done: Done) -> str:
-        return json.dumps(
-            {
-                "end": self._begun_ns,
-                "policy": [policy.database, policy.name],
-                "span": done.span,
-                "done": [done.measurement, done.time_ns],
-            }
-        )
-
-    def _answers(self, policy: _Policy, request: Request) -> Iterator[tuple[bytes, int] | Mistake]:
-        """The lines that answer a request, in batches."""
-        wanted = self._wanted(policy.duration_ns)
-        reads = [replace(read, span=read.span.within(wanted)) for read in request.reads]
-        reads = [read for read in reads if not read.span.is_empty]
-        held: Rows | None = None
-        for result in self._server.stream(_select(policy, read) for read in reads) if reads else ():
-            read = reads[result.get("statement_id", 0)]
-            if "error" in result:
-                yield Mistake(f"{policy.database}.{policy.name}.{read.measurement.name}", str(result["error"]))
-            for series in result.get("series") or ():
-                if held is not None and not held.takes(read, series["name"], series["columns"]):
-                    yield lines_of(held)
-                    held = None
-                if held is None:
-                    held = Rows(read, series["name"], series["columns"], _known_types(read.measurement))
-                held.add(series.get("tags") or {}, series["values"])
-                if held.count >= ROWS_PER_BATCH:
-                    yield lines_of(held)
-                    held = None
-        if held is not None:
-            yield lines_of(held)
 
 
-def _spans(measurement: Measurement, shards: Sequence[Span]) -> list[Span]:
-    """The times of some shards, at least one, as they are good for counting a measurement."""
-    whole = Span(shards[0].start_ns, shards[-1].end_ns)
-    return whole.parts(measurement.values) if measurement.has_one_type_each else list(shards)
+def _policies(databases: Sequence[Database]) -> list[tuple[str, Policy]]:
+    found = [(database.name, policy) for database in databases for policy in database.policies]
+    return sorted(found, key=lambda one: (one[0], one[1].name))
 
 
-def _joined(batches: Iterator[tuple[bytes, int] | Mistake]) -> Iterator[tuple[bytes, int] | Mistake]:
-    """The same lines in fewer batches: the cluster pays for each shard that a body touches."""
-    bodies: list[bytes] = []
-    rows = 0
-    for batch in batches:
-        if isinstance(batch, Mistake):
-            yield batch
-            continue
-        bodies.append(batch[0])
-        rows += batch[1]
-        if rows >= ROWS_PER_BATCH:
-            yield b"".join(bodies), rows
-            bodies, rows = [], 0
-    if bodies:
-        yield b"".join(bodies), rows
+def _same_spans(spans: Sequence[Span], _measurement: str) -> Sequence[Span]:
+    return spans
 
 
-def _select(policy: _Policy, read: Read) -> str:
-    source = source_text(policy.database, policy.name, read.measurement.name)
-    span = f"time >= {read.span.start_ns} AND time < {read.span.end_ns}"
-    return f"SELECT *::field FROM {source} WHERE {span} GROUP BY *"  # noqa: S608 - names are quoted
+def _copied_spans(wanted: Span, position: _Position | None, measurement: str) -> Sequence[Span]:
+    return [span.within(wanted) for span in position.copied(measurement)] if position else [wanted]
 
 
-def _known_types(measurement: Measurement) -> dict[str, FieldType]:
-    return {name: next(iter(types)) for name, types in measurement.types.items() if len(types) == 1}
+def _ambiguous_numbers(content: _Content) -> Iterator[Note]:
+    for measurement in content.measurements if content.policy.overlaps else ():
+        for name in (name for name, types in measurement.types.items() if types >= NUMBERS):
+            yield Note(
+                f'{".".join(content.target)}.{measurement.name}: the field "{name}" has floats and integers, which '
+                "InfluxDB does not distinguish in overlapping shard groups. Whole numbers in these groups may be "
+                "stored with the other type. To keep the exact types, import a backup instead."
+            )

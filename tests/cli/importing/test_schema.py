@@ -39,5 +39,7 @@ def test_users_need_new_passwords() -> None:
         'GRANT READ ON "home" TO "bob"',
     ]
     assert all(parse(statement) for statement in statements)
-    assert items[-1] == Note('Set new passwords, as with SET PASSWORD FOR "ann" = \'…\', for: "ann", "bob"')
+    assert items[-1] == Note(
+        'Not copied: passwords. Set new passwords, as with SET PASSWORD FOR "ann" = \'…\', for: "ann", "bob"'
+    )
     assert list(define_queries_and_users([Database("d")], [])) == []

@@ -6,6 +6,7 @@ import gzip
 import io
 import json
 import os
+import shutil
 import tarfile
 from contextlib import suppress
 from pathlib import Path
@@ -19,6 +20,7 @@ from dsdb_cli.importing.influxdb_files.directory_source import open_source, reco
 from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import Definition, Item, Mistake, Note, Points, SourceError, Total
+from dsdbd.model.field_type import FieldType
 from tests.cli.importing.influxdb_files import encoders
 from tests.cli.importing.influxdb_files.encoders import FLOAT, INTEGER, STRING, varint, write_file
 from tests.helpers.examples import examples
@@ -42,7 +44,7 @@ def _metadata() -> bytes:
     query = _message((1, b"q"), (2, b"CREATE CONTINUOUS QUERY q ON home BEGIN SELECT 1 END"))
     home = _message((1, b"home"), (2, b"autogen"), (3, autogen), (3, week), (4, query))
     user = _message((1, b"bob"), (2, b"$2a$10$..."), (3, 0), (4, _message((1, b"home"), (2, 3))))
-    return _message((1, 0), (2, 9), (3, 7), (5, home), (6, user), (7, 0), (8, 1), (9, 2))
+    return _message((1, 0), (2, 9), (3, 7), (5, home), (6, user), (7, 0), (8, 0), (9, 0))
 
 
 def _tsm(first_ns: int = 0, points: int = 2000) -> bytes:
@@ -78,10 +80,14 @@ def _mistakes(items: list[Item]) -> list[str]:
     return [f"{item.place}: {item.cause}" for item in items if isinstance(item, Mistake)]
 
 
+def _notes(items: list[Item]) -> str:
+    return "\n".join(item.text for item in items if isinstance(item, Note))
+
+
 def test_statements_stand_around_the_points(data_directory: Path) -> None:
     items = _read(data_directory)
     kinds = [type(item) for item in items]
-    assert kinds == [Definition, Definition, Points, Definition, Definition, Definition, Note]
+    assert kinds == [Definition, Definition, Points, Definition, Definition, Definition, Note, Note, Note]
     points = items[2]
     assert isinstance(points, Points)
     assert (points.database, points.retention_policy, points.count, points.read) == ("home", "autogen", 2002, 1.0)
@@ -98,7 +104,8 @@ def test_an_import_goes_on_where_it_broke_off(data_directory: Path, monkeypatch:
     for number in (0, 5, len(bodies) - 2, len(bodies) - 1):
         rest = _read(data_directory, bodies[number].position)
         assert [item for item in rest if isinstance(item, Points)] == bodies[number + 1 :]
-        assert not any(isinstance(item, Definition) and "DATABASE" in item.statement for item in rest)
+        earlier = open_source(Input("", data_directory), SourceOptions()).totals_before(bodies[number].position)
+        assert sum(total.count for total in earlier) == sum(body.count for body in bodies[: number + 1])
 
 
 def test_totals_are_those_of_everything(data_directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -106,33 +113,68 @@ def test_totals_are_those_of_everything(data_directory: Path, monkeypatch: pytes
     write_file(data_directory / "data/home/autogen/3/000000001-000000001.tsm", floats)
     source = open_source(Input("", data_directory), SourceOptions())
     items = list(source.read())
+    spans = ((0, _DAY_NS + 1),)
+    types = frozenset({("v", FieldType.INTEGER), ("v", FieldType.FLOAT), ("s", FieldType.STRING)})
     expected = [
-        Total("home", "autogen", "m", 2000, 999_500.0, ((0, _DAY_NS + 1),)),
-        Total("home", "autogen", "n", 4, 15.5, ((0, 2000), (_DAY_NS, _DAY_NS + 1))),
+        Total("home", "autogen", "m", {"v": 2000}, 999_500.0, spans, frozenset({("v", FieldType.FLOAT)})),
+        Total("home", "autogen", "n", {"v": 3, "s": 1}, 15.5, spans, types),
     ]
     assert list(source.totals()) == expected
     later = open_source(Input("", data_directory), SourceOptions())
     assert len(_lines(list(later.read(next(item.position for item in items if isinstance(item, Points)))))) == 1
     assert list(later.totals()) == expected
+    write_file(data_directory / "data/home/autogen/4/000000001-000000001.tsm", _tsm(2 * _DAY_NS, 20))
+    assert [total.count for total in later.totals()] == [2020, 5], "a shard that the copy did not list is counted"
 
 
 def test_texts_that_are_no_utf8_are_copied(data_directory: Path) -> None:
-    old = encoders.tsm_file({b"o,a=\xfc#!~#s": (STRING, [{1: b"\xfc", 2: "ü".encode()}])})
+    old = encoders.tsm_file({b"\xc3\xb6,a=\xfc#!~#s": (STRING, [{1: b"\xfc", 2: "ü".encode()}])})
     write_file(data_directory / "data/home/autogen/3/000000001-000000001.tsm", old)
-    assert _lines(_read(data_directory))[-2:] == ['o,a=ü s="ü" 1'.encode(), 'o,a=ü s="ü" 2'.encode()]
+    items = _read(data_directory)
+    assert _lines(items)[-2:] == ['ö,a=ü s="ü" 1'.encode(), 'ö,a=ü s="ü" 2'.encode()]
+    assert 'were read as Windows-1252, such as "ö,a=ü"' in _notes(items)
+
+
+def test_names_that_line_protocol_cannot_express_are_reported(data_directory: Path) -> None:
+    keys = [b"#c#!~#v", b"m,t=a\\#!~#v", b"m#!~#a\\,b", b"m#!~#end\\", b"m#!~#new\nline", b"m#!~#ok\\x"]
+    odd = encoders.tsm_file({key: (INTEGER, [{_DAY_NS: 1}]) for key in sorted(keys)})
+    write_file(data_directory / "data/home/autogen/3/000000001-000000001.tsm", odd)
+    items = _read(data_directory, since_ns=_DAY_NS)
+    assert _lines(items) == [b"m ok\\x=1i %d" % _DAY_NS]
+    assert [mistake.partition(" cannot be written")[0] for mistake in _mistakes(items)] == [
+        'home.autogen: the field key "a\\,b"',
+        'home.autogen: the field key "end\\"',
+        'home.autogen: the field key "new\nline"',
+        'home.autogen: the measurement name "#c"',
+        'home.autogen: the series with the tag "t" = "a\\"',
+    ]
+
+
+def test_skipped_files_of_a_data_directory_are_reported(data_directory: Path) -> None:
+    shard = data_directory / "data/home/autogen/1"
+    write_file(shard / "000000002-000000001.tsm.tmp", b"a compaction in progress")
+    write_file(shard / "000000002-000000001.tsm.old", _tsm())
+    (shard / "000000003-000000001.tsm").symlink_to("nowhere")
+    write_file(shard.with_name("5"), b"a shard of InfluxDB 0.9")
+    shutil.rmtree(data_directory / "wal")
+    places = [Path(item.place).name for item in _read(data_directory) if isinstance(item, Mistake)]
+    assert places == ["5", "wal", "000000002-000000001.tsm.old", "000000003-000000001.tsm"]
 
 
 def test_what_is_wanted_is_read(data_directory: Path) -> None:
     assert _lines(_read(data_directory, since_ns=1998)) == [b"m,t=a v=999 1998", b"m,t=a v=999.5 1999"]
     assert _lines(_read(data_directory, to_ns=0)) == [b"m,t=a v=0 0"]
-    assert _read(data_directory, database="other") == []
-    assert [type(item) for item in _read(data_directory, database="home", retention_policy="week")] == [Definition] * 2
+    with pytest.raises(SourceError, match='no database or retention policy "other"; its databases are: home'):
+        _read(data_directory, database="other")
+    items = _read(data_directory, database="home", retention_policy="week")
+    assert [type(item) for item in items] == [Definition, Definition, Note, Note]
+    assert "Not copied: users" in _notes(items)
 
 
 def test_points_older_than_their_policy_are_left_out(data_directory: Path) -> None:
     write_file(data_directory / "data/home/week/4/000000001-000000001.tsm", _tsm())
     items = _read(data_directory, retention_policy="week")
-    assert items[-1] == Note("home.week keeps points for 7 days: older ones are left out.")
+    assert Note("home.week keeps points for 7 days: older points are not copied.") in items
     assert _lines(items) == []
 
 
@@ -159,20 +201,20 @@ def test_damage_is_named_and_the_rest_comes_in(data_directory: Path) -> None:
 def test_without_metadata_the_points_come_in(data_directory: Path) -> None:
     (data_directory / "meta/meta.db").unlink()
     items = _read(data_directory)
-    unknown = "continuous queries, users and the durations of policies are not known"
-    assert _mistakes(items) == [f"{data_directory}: the metadata are missing, so {unknown}"]
+    unknown = "continuous queries, users and the durations of retention policies are not known"
+    assert _mistakes(items) == [f"{data_directory}: the metadata is missing, so {unknown}"]
     assert items[1] == Definition('CREATE DATABASE "home" WITH DURATION INF NAME "autogen"')
     assert len(_lines(items)) == 2002
     write_file(data_directory / "meta/meta.db", _metadata()[:-30])
     assert "its end is missing" in _mistakes(_read(data_directory))[0]
 
 
-def _archive(files: dict[str, bytes]) -> bytes:
+def _archive(files: dict[str, bytes], modified_s: int = 0) -> bytes:
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w") as archive:
         for name, data in files.items():
             member = tarfile.TarInfo(f"home/autogen/1/{name}")
-            member.size = len(data)
+            member.size, member.mtime = len(data), modified_s
             archive.addfile(member, io.BytesIO(data))
     return packed.getvalue()
 
@@ -185,14 +227,67 @@ def _portable(path: Path, stamp: str, data: bytes) -> None:
     write_file(path / f"{stamp}.manifest", json.dumps(manifest).encode())
 
 
-def test_of_several_portable_backups_the_newest_is_read(tmp_path: Path) -> None:
-    _portable(tmp_path, "20260101T000000Z", gzip.compress(_archive({"000000001-000000001.tsm": _tsm(0, 10)})))
-    _portable(tmp_path, "20260102T000000Z", gzip.compress(_archive({"000000001-000000001.tsm": _tsm(0, 20)})))
-    items = _read(tmp_path)
-    assert items[0] == Note(
-        f"{tmp_path} has several backups: of each shard, the newest is read, as influxd restore does."
-    )
+def _backups(path: Path, *backups: dict[str, bytes], are_filtered: bool = False) -> list[Item]:
+    """Read daily backups of a shard. Files that `influxd backup -start` filters are newer than their backup."""
+    for day, files in enumerate(backups, 1):
+        named = {"{:09}-{:09}.{}".format(*map(int, name[:-4].split("-")), "tsm"): data for name, data in files.items()}
+        modified_s = 1_767_225_600 + (day - 1) * 86_400 + (1 if are_filtered else -100)
+        _portable(path, f"202601{day:02}T000000Z", gzip.compress(_archive(named, modified_s)))
+    return _read(path)
+
+
+def _values(*times: range) -> bytes:
+    return encoders.tsm_file({b"m#!~#v": (INTEGER, [dict.fromkeys(block, 1) for block in times])})
+
+
+def _times(items: list[Item]) -> list[int]:
+    return [int(line.split()[-1]) for line in _lines(items)]
+
+
+@pytest.mark.parametrize(
+    ("older", "newer", "times", "is_replaced"),
+    [
+        ("1-1.tsm", "1-2.tsm", range(8, 20), True),
+        ("1-1.tsm", "2-2.tsm", range(8, 20), True),
+        ("1-1.tsm", "8-2.tsm", range(3, 20), True),
+        ("8-4.tsm", "9-5.tsm", range(3, 20), True),
+        ("1-1.tsm", "2-1.tsm", range(3, 20), False),
+        ("8-2.tsm", "16-2.tsm", range(3, 20), False),
+        ("1-1.tsm", "16-2.tsm", range(8, 20), False),
+        ("8-4.tsm", "9-5.tsm", range(8, 20), False),
+    ],
+)
+def test_a_file_is_used_until_a_compaction_replaces_it(
+    tmp_path: Path, older: str, newer: str, times: range, is_replaced: bool
+) -> None:
+    items = _backups(tmp_path, {older: _values(range(10))}, {newer: _values(times)})
+    assert _times(items) == list(times if is_replaced else range(20))
+    assert ("were deleted before a newer backup" if is_replaced else "can reappear") in _notes(items)
+    assert _mistakes(items) == []
+
+
+@pytest.mark.parametrize("newer", ["1-1.tsm", "2-2.tsm"])
+def test_a_backup_of_a_time_range_does_not_replace_earlier_points(tmp_path: Path, newer: str) -> None:
+    full = {"1-1.tsm": _values(range(10), range(10, 20))}
+    items = _backups(tmp_path, full, {newer: _values(range(10, 30))}, are_filtered=True)
+    assert _times(items) == list(range(30))
+
+
+def test_a_missing_incremental_backup_is_reported(tmp_path: Path) -> None:
+    items = _backups(tmp_path, {"1-1.tsm": _values(range(3))}, {"3-1.tsm": _values(range(6, 9))})
+    assert _times(items) == [0, 1, 2, 6, 7, 8]
+    [mistake] = _mistakes(items)
+    assert "000000003-000000001.tsm: no backup has the files that precede this file" in mistake
+
+
+def test_missing_and_foreign_files_of_a_backup_are_reported(tmp_path: Path) -> None:
+    write_file(tmp_path / "20260103T000000Z.s1.tar.gz.pending", b"")
+    items = _backups(tmp_path, {"1-1.tsm": _tsm(0, 10)}, {"1-1.tsm": _tsm(0, 20)})
     assert len(_lines(items)) == 21
+    assert f"not part of a backup in {tmp_path}: 20260103T000000Z.s1.tar.gz.pending" in _notes(items)
+    manifest = (tmp_path / "20260101T000000Z.manifest").rename(tmp_path / "moved")
+    assert "20260101T000000Z.manifest: the manifest is missing" in _mistakes(_read(tmp_path))[0]
+    manifest.rename(tmp_path / "20260101T000000Z.manifest")
     (tmp_path / "20260102T000000Z.s1.tar.gz").unlink()
     assert _mistakes(_read(tmp_path)) == [f"{tmp_path}/20260102T000000Z.s1.tar.gz: this file of the backup is missing"]
 
@@ -214,6 +309,9 @@ def test_the_increments_of_an_old_backup_belong_together(tmp_path: Path) -> None
     write_file(tmp_path / "home.autogen.00001.00", _archive({"000000001-000000001.tsm": _tsm(0, 10)}))
     write_file(tmp_path / "home.autogen.00001.01", _archive({"000000002-000000001.tsm": _tsm(100, 10)}))
     assert len(_lines(_read(tmp_path))) == 22
+    whole = _archive({"000000002-000000001.tsm": _tsm(100, 10), "000000003-000000001.tsm": _tsm(200, 10)})
+    write_file(tmp_path / "home.autogen.00001.01", whole[: whole.index(b"home/autogen/1/000000003")])
+    assert "00001.01: the archive is damaged" in _mistakes(_read(tmp_path))[0], "it is cut between two files"
 
 
 def test_a_part_is_not_taken_for_the_whole(data_directory: Path, tmp_path_factory: pytest.TempPathFactory) -> None:

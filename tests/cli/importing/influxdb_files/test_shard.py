@@ -12,9 +12,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from dsdb_cli.importing.influxdb_files import shard, tsm_file, write_ahead_log
-from dsdb_cli.importing.influxdb_files.directories import OpenFile
 from dsdb_cli.importing.influxdb_files.layers import sort_files
 from dsdb_cli.importing.influxdb_files.shard import ShardReader, Start
+from dsdb_cli.importing.influxdb_files.shard_files import OpenFile
 from dsdb_cli.importing.influxdb_files.write_ahead_log import WriteAheadLog
 from dsdbd.model.line_protocol.grammar import read_point
 from tests.cli.importing.influxdb_files import encoders
@@ -147,16 +147,14 @@ def test_later_files_win_and_deletions_hold(
 def _read(files: list[OpenFile]) -> Rows:
     """All points, as a server has them that gets the batches one after the other."""
     tsm_files, log = sort_files(files, _no_damage)
-    groups = list(WriteAheadLog(log, _no_damage).groups())
-    found: Rows = defaultdict(dict)
-    for layers in ([*tsm_files, *groups[:1]], *([group] for group in groups[1:])):
-        seen = set()
+    found: Rows = {}
+    with ExitStack() as opened:
+        layers = [*tsm_files, *WriteAheadLog(log, _no_damage).layers(opened)]
         for batch in ShardReader(layers, *_EVER, _no_damage).batches(Start()):
-            for line in batch.written.lines.to_pylist():
+            for line in batch.cells.lines().to_pylist():
                 point = read_point(line.removesuffix(b"\n"), 1)
-                assert (point.series, point.time) not in seen, "the fields of a point stand in one line"
-                seen.add((point.series, point.time))
-                found[point.series, point.time] |= dict(point.cells)
+                assert (point.series, point.time) not in found, "the fields of a point are in one line"
+                found[point.series, point.time] = dict(point.cells)
     return found
 
 

@@ -12,9 +12,12 @@ from dsdb_cli.importing.running_server.plan import (
     Measurement,
     Request,
     Span,
+    Stage,
     plan,
     spans_of_shards,
+    stages,
 )
+from dsdb_cli.importing.schema import ShardGroup
 from dsdbd.model.field_type import FieldType
 from tests.helpers.examples import examples
 
@@ -78,6 +81,17 @@ def test_small_measurements_are_read_together() -> None:
     assert request.done == Done(Span(0, 500), "m9", 500)
 
 
-def test_shards_are_clipped_and_never_overlap() -> None:
+def test_overlapping_shards_are_split_at_every_boundary() -> None:
     shards = [Span(100, 200), Span(0, 100), Span(0, 100), Span(150, 300), Span(900, 1000)]
-    assert spans_of_shards(shards, Span(50, 901)) == [Span(50, 100), Span(100, 200), Span(200, 300), Span(900, 901)]
+    assert spans_of_shards(shards) == [Span(0, 100), Span(100, 150), Span(150, 200), Span(200, 300), Span(900, 1000)]
+
+
+def test_short_shard_groups_are_copied_before_the_long_group_around_them() -> None:
+    groups = [ShardGroup(1, 20, 30), ShardGroup(2, 30, 40), ShardGroup(3, 0, 100), ShardGroup(4, 100, 200)]
+    assert stages(groups, {1: 10, 2: 10, 3: 100, 4: 100}, Span(5, 150)) == [
+        Stage([Span(20, 30), Span(30, 40)], 10),
+        Stage([Span(100, 150)], 100),
+        Stage([Span(5, 20)], 100),
+        Stage([Span(40, 100)], 100),
+    ]
+    assert stages(groups, {}, Span(25, 50)) == [Stage([Span(25, 30), Span(30, 40), Span(40, 50)])]

@@ -30,16 +30,6 @@ WEEK_S = 7 * 86400
 START_S = 1_600_000_000
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
-    daemon = Daemon(tmp_path_factory.mktemp("cluster"), settings={"http": ["log-enabled = false"]}).start()
-    try:
-        yield daemon
-        assert "Traceback" not in daemon.log
-    finally:
-        daemon.kill()
-
-
 def lines_of(address: str, **options: Any) -> list[str]:
     """All lines that the source reads, sorted."""
     items = connect_source(f"http://{address}", SourceOptions(**options)).read()

@@ -1,0 +1,72 @@
+"""Unpacks the archive of a shard: a tar file, which is compressed with gzip in a portable backup."""
+
+from __future__ import annotations
+
+import errno
+import gzip
+import os
+import shutil
+import tarfile
+import tempfile
+import zlib
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from typing import IO, Any
+
+from dsdb_cli.importing.influxdb_files.shard_files import OpenFile
+from dsdb_cli.importing.influxdb_files.write_ahead_log import Report
+from dsdb_cli.importing.source import SourceError
+
+ARCHIVE_ERRORS = (tarfile.TarError, EOFError, zlib.error, gzip.BadGzipFile)
+_PIECE_BYTES = 1 << 20
+_END_BYTES = 2 * tarfile.BLOCKSIZE
+
+
+def place_of(archive: Path) -> tuple[str, str] | None:
+    """Return the database and the retention policy of an archive; None if it is empty. Raises ARCHIVE_ERRORS."""
+    with _open(archive) as stream, tarfile.open(fileobj=stream, mode="r|") as members:
+        first = members.next()
+    if first is None:
+        return None
+    parts = first.name.split("/")
+    if len(parts) < 4:
+        raise tarfile.ReadError(f"{first.name} is not a file of a shard")
+    return parts[0], parts[1]
+
+
+def unpack(archive: Path, opened: ExitStack, report: Report) -> Iterator[OpenFile]:
+    """Yield the files of an archive as temporary files, with their original modification times."""
+    try:
+        with _open(archive) as stream, tarfile.open(fileobj=stream, mode="r|") as members:
+            for member in members:
+                if (content := members.extractfile(member)) is not None:
+                    file = opened.enter_context(tempfile.TemporaryFile())  # noqa: SIM115 - closed with the others
+                    _copy(content, file)
+                    os.utime(file.fileno(), (member.mtime, member.mtime))
+                    yield OpenFile(f"{archive}/{Path(member.name).name}", file)
+            # tarfile stops without an error at a truncated or corrupt header.
+            stream.read(_PIECE_BYTES)
+            if not _END_BYTES <= stream.tell() - members.offset <= _END_BYTES + tarfile.RECORDSIZE:
+                raise tarfile.ReadError("it does not end after its last readable file")
+    except ARCHIVE_ERRORS as error:
+        report(str(archive), 0, f"the archive is damaged, and what follows in it is lost: {error}")
+    except OSError as error:
+        report(str(archive), 0, f"it cannot be read: {error.strerror or error}")
+
+
+def _open(archive: Path) -> Any:
+    return gzip.open(archive) if archive.suffix == ".gz" else archive.open("rb")
+
+
+def _copy(content: IO[bytes], file: IO[bytes]) -> None:
+    try:
+        shutil.copyfileobj(content, file, _PIECE_BYTES)
+        file.seek(0)  # which also flushes the buffer
+    except OSError as error:
+        if error.errno != errno.ENOSPC:
+            raise
+        raise SourceError(
+            f"No room to unpack a shard in {tempfile.gettempdir()}: {error.strerror}. "
+            "Set TMPDIR to a directory with twice as much free space as the largest shard takes."
+        ) from error

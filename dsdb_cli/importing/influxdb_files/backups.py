@@ -1,0 +1,175 @@
+"""Finds the shards in a directory with any number of backups that `influxd backup` wrote.
+
+::
+
+    20260101T000000Z.manifest, .meta, .s7.tar.gz    with -portable
+    meta.00, home.autogen.00007.00                  without it; each further backup has the next suffix
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+from pathlib import Path
+
+from dsdb_cli.importing.influxdb_files.archives import ARCHIVE_ERRORS, place_of
+from dsdb_cli.importing.influxdb_files.metadata import Metadata, is_backup_of_metadata, load_metadata
+from dsdb_cli.importing.influxdb_files.missing_shards import missing_shards, shard_list
+from dsdb_cli.importing.influxdb_files.shard_files import Archive, InfluxdbFiles, Remark, ShardFiles
+from dsdb_cli.importing.schema import is_copied
+from dsdb_cli.importing.source import Mistake, Note, SourceError
+
+_PORTABLE = re.compile(r"(\d{8}T\d{6}Z)\.s(\d+)\.tar\.gz")
+_LEGACY = re.compile(r".+\.(\d{5,20})\.(\d{2,})")
+_METADATA = re.compile(r"\d{8}T\d{6}Z\.meta|meta\.\d{2,}")
+_MANIFEST = ".manifest"
+_MAX_NAMED = 10
+
+
+def find_backups(path: Path) -> InfluxdbFiles | None:
+    """Return the content of a backup directory; None for any other directory. Raises SourceError, OSError."""
+    names = sorted((entry.name for entry in path.iterdir() if not entry.is_dir()), key=lambda name: (len(name), name))
+    metadata_names = [name for name in names if _METADATA.fullmatch(name)]
+    archives = _archives(path, names, metadata_names)
+    is_portable = any(name.endswith(_MANIFEST) for name in names)
+    if not archives and not is_portable and not (metadata_names and is_backup_of_metadata(path / metadata_names[-1])):
+        return None
+    remarks = [*map(Remark, _check_manifests(path, names)), *map(Remark, _ignored(path))]
+    metadata = _newest_metadata(path, metadata_names, remarks)
+    shards = _shards(path, archives, metadata, remarks)
+    if not archives and not is_portable:
+        remarks.append(
+            Remark(Note(f"{path} has no points: without -portable or -database, influxd backup copies none."))
+        )
+    elif metadata is not None:
+        has_legacy = any(map(_LEGACY.fullmatch, names))
+        remarks += missing_shards(path, metadata, archives, is_complete=is_portable and not has_legacy)
+    return InfluxdbFiles(metadata, tuple(sorted(shards, key=lambda shard: shard.target)), tuple(remarks))
+
+
+def _archives(path: Path, names: Sequence[str], metadata_names: Sequence[str]) -> dict[int, list[Archive]]:
+    """Return the archives of each shard, the oldest first."""
+    # A legacy backup starts with its metadata, and only the modification time shows when that was.
+    starts_s = [_modified_s(path / name) for name in metadata_names if name.startswith("meta.")]
+    found: dict[int, list[Archive]] = {}
+    for name in names:
+        if portable := _PORTABLE.fullmatch(name):
+            started_s = int(datetime.fromisoformat(portable[1]).timestamp())
+            found.setdefault(int(portable[2]), []).append(Archive(path / name, started_s))
+        elif legacy := _LEGACY.fullmatch(name):
+            written_s = _modified_s(path / name)
+            started_s = max((start_s for start_s in starts_s if start_s <= written_s), default=written_s)
+            found.setdefault(int(legacy[1]), []).append(Archive(path / name, started_s))
+    for archives in found.values():
+        if any(_PORTABLE.fullmatch(archive.path.name) for archive in archives):
+            archives.sort(key=lambda archive: archive.started_s)
+    return found
+
+
+def _modified_s(path: Path) -> int:
+    return int(path.stat().st_mtime) if path.exists() else 0
+
+
+def _newest_metadata(path: Path, names: Sequence[str], remarks: list[Remark]) -> Metadata | None:
+    loaded = [load_metadata(path / name) for name in names] or [load_metadata(None, path)]
+    remarks += [Remark(one) for one in loaded if isinstance(one, Mistake)]
+    readable = [one for one in loaded if isinstance(one, Metadata)]
+    if len({metadata.cluster_id for metadata in readable}) > 1:
+        raise SourceError(
+            f"{path} has backups of different InfluxDB servers, whose shard IDs cannot be distinguished. "
+            "Move the backups of each server into a separate directory, and import these directories."
+        )
+    return max(reversed(readable), key=lambda metadata: metadata.index, default=None)
+
+
+def _shards(
+    path: Path, archives: dict[int, list[Archive]], metadata: Metadata | None, remarks: list[Remark]
+) -> list[ShardFiles]:
+    """Return the shards that have files and that still existed at the time of the newest backup."""
+    listed = metadata.shard_places if metadata else {}
+    shards: list[ShardFiles] = []
+    empty: dict[tuple[str, str], list[int]] = {}
+    dropped: dict[tuple[str, str], list[int]] = {}
+    for number, found in archives.items():
+        place, errors = _place(found)
+        if place is None:
+            remarks += [Remark(error, *listed.get(number, ())) for error in errors]
+            if number in listed and not errors:
+                empty.setdefault(listed[number], []).append(number)
+        elif metadata is not None and number not in listed and number <= metadata.max_shard_id:
+            dropped.setdefault(place, []).append(number)
+        else:
+            shards.append(ShardFiles(*place, number, archives=tuple(found)))
+    for place, numbers in dropped.items():
+        text = (
+            f"Not copied: {shard_list(numbers)} of {'.'.join(place)}, dropped or expired before the newest backup. "
+            "To copy these points as well, import a directory that has only the older backups."
+        )
+        remarks.append(Remark(Note(text), *place))
+    remarks += _empty_shards(path, empty, shards)
+    return shards
+
+
+def _place(archives: Sequence[Archive]) -> tuple[tuple[str, str] | None, list[Mistake]]:
+    errors = []
+    for archive in archives:
+        try:
+            if (place := place_of(archive.path)) is not None:
+                return place, []
+        except (*ARCHIVE_ERRORS, OSError) as error:
+            errors.append(Mistake(str(archive.path), f"the archive cannot be read: {error}"))
+    return None, errors
+
+
+def _empty_shards(
+    path: Path, empty: dict[tuple[str, str], list[int]], others: Sequence[ShardFiles]
+) -> Iterator[Remark]:
+    """Yield a remark for shards whose archives are all empty.
+
+    Nothing marks a backup as incremental, and a shard is also empty if all of its points were deleted. An incremental
+    backup without its full backup is assumed if the oldest shard or at least half of the shards are empty.
+    """
+    numbers = [number for (database, _), found in empty.items() if is_copied(database) for number in found]
+    filled = [shard.number for shard in others if is_copied(shard.database)]
+    is_incremental = bool(numbers) and (len(numbers) >= len(filled) or min(numbers) < min(filled))
+    for place, found in empty.items():
+        text = (
+            f"no backup has any file for {shard_list(found)} of {'.'.join(place)}. Unless all points of that time were "
+            "deleted, the backup was made with -since or -start: add the full backup to this directory"
+        )
+        yield Remark(Mistake(str(path), text) if is_incremental else Note(f"{path}: {text}."), *place)
+
+
+def _check_manifests(path: Path, names: Sequence[str]) -> Iterator[Mistake]:
+    """Yield the files that a manifest lists and that do not exist, and the backups that have no manifest."""
+    present = set(names)
+    for stamp in sorted({found[1] for name in names if (found := _PORTABLE.fullmatch(name))}):
+        if stamp + _MANIFEST not in present:
+            cause = "the manifest is missing, so this backup may have been interrupted before it had all shards"
+            yield Mistake(str(path / (stamp + _MANIFEST)), cause)
+    for manifest in (name for name in names if name.endswith(_MANIFEST)):
+        try:
+            document = json.loads((path / manifest).read_bytes())
+            listed = [document["meta"]["fileName"], *(entry["fileName"] for entry in document["files"] or ())]
+        except (ValueError, KeyError, TypeError):
+            yield Mistake(str(path / manifest), "the manifest is corrupt, so files of the backup may be missing")
+            continue
+        for name in map(str, listed):
+            if name not in present:
+                yield Mistake(str(path / name), "this file of the backup is missing")
+
+
+def _ignored(path: Path) -> Iterator[Note]:
+    names = [
+        entry.name
+        for entry in sorted(path.iterdir())
+        if entry.is_dir()
+        or not (
+            entry.suffix == _MANIFEST or any(kind.fullmatch(entry.name) for kind in (_PORTABLE, _LEGACY, _METADATA))
+        )
+    ]
+    if names:
+        more = f" and {len(names) - _MAX_NAMED:,} more" if len(names) > _MAX_NAMED else ""
+        yield Note(f"Not read, because not part of a backup in {path}: {', '.join(names[:_MAX_NAMED])}{more}")

@@ -1,0 +1,49 @@
+"""Converts the keys of TSM files to the names that InfluxDB displays, and these names to line protocol."""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+
+from dsdb_cli.importing.names import field_key, field_problem, series_problem, text_of
+from dsdbd.errors import CorruptData
+from dsdbd.model.series import Series, parse_key
+
+_UNUSUAL = re.compile(rb"\\(?! )|[\n\r\t\0]|\A#")
+"""Matches in every series key that may need more than to be copied. An escaped space is common and harmless."""
+_SEPARATORS = re.compile(rb"((?<!\\)[,=])")
+
+
+class Name(NamedTuple):
+    """The line protocol of a series or of a field key, and why it cannot be copied.
+
+    ``plain`` is the name of the measurement or of the field. ``recoded`` is the name if it was not UTF-8.
+    """
+
+    text: bytes
+    plain: str
+    problem: str = ""
+    recoded: str = ""
+
+
+def series_name(key: bytes) -> Name:
+    """Convert a series key, which is stored with its escapes."""
+    try:
+        text, recoded = key.decode(), ""
+    except UnicodeDecodeError:
+        text = recoded = "".join(map(text_of, _SEPARATORS.split(key)))
+    if not _UNUSUAL.search(key):
+        return Name(text.encode(), text.partition(",")[0].replace("\\ ", " "), "", recoded)
+    try:
+        measurement, tags = parse_key(text.encode())
+    except CorruptData:
+        return Name(b"", "", f'the series key "{text}" is not valid line protocol, so its values are not copied')
+    # Unlike DSDB, InfluxDB also removes a backslash before these characters from a measurement name.
+    series = Series(measurement.replace('\\"', '"').replace("\\=", "="), tags)
+    return Name(series.key(), series.measurement, series_problem(series), recoded)
+
+
+def field_name(key: bytes) -> Name:
+    """Convert a field key, which is stored without escapes."""
+    name = text_of(key)
+    return Name(field_key(name).encode() + b"=", name, field_problem(name), "" if name.encode() == key else name)

@@ -1,0 +1,57 @@
+"""Compares the shards that were found in a directory with the shards that the metadata lists."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from pathlib import Path
+
+from dsdb_cli.importing.influxdb_files.metadata import Metadata
+from dsdb_cli.importing.influxdb_files.shard_files import Remark
+from dsdb_cli.importing.schema import Policy
+from dsdb_cli.importing.source import Mistake, Note
+
+_MAX_NAMED = 10
+
+
+def missing_shards(path: Path, metadata: Metadata, found: Collection[int], *, is_complete: bool) -> Iterator[Remark]:
+    """Yield a remark for each retention policy that has shards without any file.
+
+    InfluxDB creates the successor of the newest shard group in advance, and its files only with the first write. So
+    shards at the end of a retention policy are not necessarily missing.
+
+    Args:
+        path: The directory.
+        metadata: Its newest metadata.
+        found: The IDs of the shards that have files.
+        is_complete: True if manifests list the files, so that any other shard was not part of the backup.
+
+    """
+    for database in metadata.databases:
+        for policy in database.policies:
+            absent = [number for group in policy.groups for number in group.shard_ids if number not in found]
+            if not absent:
+                continue
+            text = f"the metadata lists {shard_list(absent)} of {database.name}.{policy.name}, but there are no files"
+            has_others = any(number in found for group in policy.groups for number in group.shard_ids)
+            message: Note | Mistake = Note(f"Not copied: {text} for {'it' if len(absent) == 1 else 'them'} in {path}.")
+            if has_others and not is_complete and not _are_precreated(policy, found):
+                message = Mistake(str(path), f"{text}. Any points that were written to that time range are missing")
+            yield Remark(message, database.name, policy.name)
+
+
+def shard_list(numbers: Iterable[int]) -> str:
+    """Return a text such as ``shards 3, 4``."""
+    ordered = sorted(numbers)
+    more = f" and {len(ordered) - _MAX_NAMED:,} more" if len(ordered) > _MAX_NAMED else ""
+    return f"shard{'' if len(ordered) == 1 else 's'} {', '.join(map(str, ordered[:_MAX_NAMED]))}{more}"
+
+
+def _are_precreated(policy: Policy, found: Collection[int]) -> bool:
+    """Return whether each shard group without files directly follows an older group, after all groups with files."""
+    ends_ns = {group.end_ns: group.id for group in reversed(policy.groups)}
+    written = [group for group in policy.groups if all(number in found for number in group.shard_ids)]
+    last_ns = max((group.start_ns for group in written), default=0)
+    return all(
+        group.start_ns > last_ns and ends_ns.get(group.start_ns, group.id) < group.id
+        for group in set(policy.groups).difference(written)
+    )

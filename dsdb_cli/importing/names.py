@@ -1,0 +1,86 @@
+"""Checks that the names of an InfluxDB source arrive unchanged, and describes the names that cannot.
+
+Points travel as line protocol, which cannot express every name that InfluxDB can store. For example, a backslash at
+the end of a tag value would escape the following separator, and a measurement that starts with ``#`` is a comment.
+"""
+
+from __future__ import annotations
+
+import re
+from itertools import chain
+
+from dsdb_cli.importing.lines import each_line
+from dsdb_cli.importing.source import Note
+from dsdbd.model.line_protocol.grammar import LineProblem, ScannedPoint, scan_point
+from dsdbd.model.series import Series
+
+_UNUSUAL = re.compile(r"[\\\n\r\t\0]|\A#")
+"""Matches in every name that may be misread."""
+_FIELD_ESCAPES = str.maketrans({",": r"\,", " ": r"\ ", "=": r"\=", '"': r"\""})
+_CAUSE = "cannot be written as line protocol, so its values are not copied"
+
+
+class Recoded(str):
+    """A string that was not valid UTF-8. ``shown`` has U+FFFD for each invalid byte, as InfluxDB displays it."""
+
+    __slots__ = ("shown",)
+    shown: str
+
+
+def text_of(raw: bytes) -> str:
+    """Decode UTF-8, or otherwise Windows-1252, which scripts on Windows write."""
+    try:
+        return raw.decode()
+    except UnicodeDecodeError:
+        pass
+    try:
+        text = Recoded(raw.decode("cp1252"))
+    except UnicodeDecodeError:
+        text = Recoded(raw.decode("latin-1"))
+    text.shown = re.sub("[\udc80-\udcff]", "\ufffd", raw.decode(errors="surrogateescape"))
+    return text
+
+
+def recoding_note(example: str) -> Note:
+    """Return the note that some text of the source was converted to UTF-8."""
+    return Note(f'Names or strings that are not valid UTF-8 were read as Windows-1252, such as "{example[:80]}".')
+
+
+def field_key(name: str) -> str:
+    """Escape a field key for line protocol. A backslash is not escaped, because servers would keep both."""
+    return name.translate(_FIELD_ESCAPES)
+
+
+def field_problem(name: str) -> str:
+    """Return why a field key cannot be copied, or an empty string."""
+    if not _UNUSUAL.search(name):
+        return ""
+    point = _parsed(f"m {field_key(name)}=1")
+    return "" if point and point.cells == [(name, 1.0)] else f'the field key "{name}" {_CAUSE}'
+
+
+def series_problem(series: Series) -> str:
+    """Return why the measurement name or the tags of a series cannot be copied, or an empty string."""
+    if _survives(series):
+        return ""
+    if not _survives(Series(series.measurement, ())):
+        return f'the measurement name "{series.measurement}" {_CAUSE}'
+    key, value = next((tag for tag in series.tags if not _survives(Series("m", (tag,)))), series.tags[0])
+    return f'the series with the tag "{key}" = "{value}" {_CAUSE}'
+
+
+def _survives(series: Series) -> bool:
+    if not _UNUSUAL.search("".join(chain((series.measurement,), *series.tags))):
+        return True
+    point = _parsed(f"{series.key().decode()} v=1")
+    return point is not None and point.series == series
+
+
+def _parsed(line: str) -> ScannedPoint | None:
+    """Return the point that a server reads from a line; None if it reads none, or more than one."""
+    if line.startswith("#") or [found.text for found in each_line(f"{line}\n".encode())] != [line.encode()]:
+        return None
+    try:
+        return scan_point(line)
+    except LineProblem:
+        return None

@@ -1,0 +1,147 @@
+"""Counts and sums the values of measurements on a server, including every type of a field."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Hashable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from typing import Any
+
+from dsdb_cli.importing.running_server.connection import REQUESTS_AT_ONCE, Server
+from dsdb_cli.importing.running_server.plan import STATEMENTS_PER_REQUEST, Measurement, Span
+from dsdb_cli.importing.running_server.selects import Chunk, Select, is_quotable, run_selects
+from dsdb_cli.shell.command_parser import quote_identifier
+from dsdbd.model.field_type import FieldType
+
+MAX_MEASUREMENTS_PER_STATEMENT = 50
+"""A statement costs about ten times as much as a further measurement in it."""
+_NUMBERS = frozenset({FieldType.FLOAT, FieldType.INTEGER})
+
+
+@dataclass(slots=True)
+class Counted:
+    """The number of values of each field, the sum of all numbers, and the types that certainly have values.
+
+    ``error`` is the reason why some values could not be counted.
+    """
+
+    fields: Counter[str] = field(default_factory=Counter)
+    sum: float = 0.0
+    types: set[tuple[str, FieldType]] = field(default_factory=set)
+    error: str = ""
+
+
+def count_values(
+    server: Server,
+    target: tuple[str, str],
+    wanted: Sequence[tuple[Measurement, Sequence[Span]]],
+    *,
+    cuts_ns: Sequence[int] = (),
+    with_sums: bool = True,
+) -> list[Counted]:
+    """Count each measurement in its time ranges.
+
+    Args:
+        server: The server to query.
+        target: The database and the retention policy.
+        wanted: The measurements, each with time ranges that do not overlap.
+        cuts_ns: The preferred times at which to split a statement that exceeds a limit.
+        with_sums: Whether to compute the sums.
+
+    """
+    groups = list(_groups(wanted))
+    selects = []
+    for number, group in enumerate(groups):
+        first, spans = wanted[next(iter(group.values()))]
+        selects += [Select(number, *target, tuple(group), _columns(first, with_sums), span) for span in spans]
+    requests = max(REQUESTS_AT_ONCE, -(-len(selects) // STATEMENTS_PER_REQUEST))
+    counted = [Counted() for _ in wanted]
+    with ThreadPoolExecutor(REQUESTS_AT_ONCE) as pool:
+        parts = [selects[start::requests] for start in range(requests)]
+        for results in pool.map(lambda part: complete_results(server, part, cuts_ns), parts):
+            for select, result in results.items():
+                group = groups[select.number]
+                if isinstance(result, str):
+                    for name in select.measurements:
+                        counted[group[name]].error = result
+                    continue
+                for series in result:
+                    _add(counted[group[series["name"]]], wanted[group[series["name"]]][0], series)
+    return counted
+
+
+def complete_results(
+    server: Server, selects: Sequence[Select], cuts_ns: Sequence[int] = ()
+) -> dict[Select, list[Mapping[str, Any]] | str]:
+    """Return the series or the error of each statement that was finally run. For statements with small results."""
+    series: dict[Select, list[Mapping[str, Any]]] = {}
+    errors = {}
+    for event in run_selects(server, selects, cuts_ns):
+        if isinstance(event, Chunk):
+            series.setdefault(event.select, []).append(event.series)
+            continue
+        series.pop(event.select, None)
+        if event.error:
+            errors[event.select] = event.error
+    return {**series, **errors}
+
+
+def _groups(wanted: Sequence[tuple[Measurement, Sequence[Span]]]) -> Iterator[dict[str, int]]:
+    """Yield the names and indexes of the measurements that one statement can count: those with identical fields."""
+    groups: dict[Hashable, list[int]] = {}
+    for index, (measurement, spans) in enumerate(wanted):
+        shares = measurement.types and measurement.has_one_type_each and is_quotable(measurement.name)
+        groups.setdefault((tuple(spans), frozenset(measurement.types.items())) if shares else index, []).append(index)
+    for indexes in groups.values():
+        for start in range(0, len(indexes), MAX_MEASUREMENTS_PER_STATEMENT):
+            yield {wanted[index][0].name: index for index in indexes[start : start + MAX_MEASUREMENTS_PER_STATEMENT]}
+
+
+def _casts(measurement: Measurement) -> list[tuple[str, FieldType]]:
+    """Return the fields that need a count per type, because ``count(*)`` of InfluxDB sees only one of their types.
+
+    A cast to float includes the integers.
+    """
+    return [
+        (name, kind)
+        for name, types in sorted(measurement.types.items())
+        if is_quotable(name) and (len(types) > 1 or not is_quotable(measurement.name))
+        for kind in (FieldType.FLOAT, FieldType.STRING, FieldType.BOOLEAN)
+    ]
+
+
+def _columns(measurement: Measurement, with_sums: bool) -> str:
+    casts = enumerate(_casts(measurement))
+    columns = ["count(*)", *(f"count({quote_identifier(name)}::{kind.value}) AS c{n}" for n, (name, kind) in casts)]
+    numbers = sorted(name for name, types in measurement.types.items() if types & _NUMBERS)
+    if with_sums and all(map(is_quotable, numbers)):
+        # A sum of integers could overflow.
+        columns += [f"sum({quote_identifier(name)}::float) AS s{n}" for n, name in enumerate(numbers)]
+    elif with_sums:
+        columns.append("sum(*)")
+    return ", ".join(columns)
+
+
+def _add(counted: Counted, measurement: Measurement, series: Mapping[str, Any]) -> None:
+    casts = _casts(measurement)
+    cast_names = {name for name, _ in casts}
+    for row in series["values"]:
+        for column, value in zip(series["columns"][1:], row[1:], strict=True):
+            if not value:
+                continue
+            if column.startswith("s"):
+                counted.sum += value if math.isfinite(value) else math.nan
+                continue
+            if column.startswith("count_"):
+                name = column.removeprefix("count_")
+                if name in cast_names:
+                    continue
+                types = measurement.types.get(name, frozenset())
+            else:
+                name, kind = casts[int(column[1:])]
+                types = measurement.types[name] & _NUMBERS if kind is FieldType.FLOAT else frozenset({kind})
+            counted.fields[name] += value
+            if len(types) == 1:
+                counted.types.add((name, next(iter(types))))

@@ -1,0 +1,97 @@
+"""Runs the requests of a plan and returns their rows as batches of line protocol."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from dsdb_cli.importing.running_server.connection import Server
+from dsdb_cli.importing.running_server.overlaps import Casts, Overlaps
+from dsdb_cli.importing.running_server.plan import Measurement, Read
+from dsdb_cli.importing.running_server.rows import Fields, Rows
+from dsdb_cli.importing.running_server.selects import Failure, Select, run_selects
+from dsdb_cli.importing.schema import Policy
+from dsdb_cli.importing.source import Mistake
+from dsdb_cli.shell.command_parser import quote_identifier
+
+ROWS_PER_BATCH = 20_000
+
+
+class Batch(NamedTuple):
+    """Lines of line protocol. ``points`` does not include the lines that an earlier batch already had."""
+
+    body: bytes
+    points: int
+
+
+class PolicyReader:
+    """Reads the points of one retention policy. Safe for threads."""
+
+    def __init__(self, server: Server, database: str, policy: Policy) -> None:
+        self._server = server
+        self._target = (database, policy.name)
+        self._cuts_ns = policy.boundaries_ns
+        self._overlaps = Overlaps(server, database, policy)
+
+    def batches(self, reads: Sequence[Read]) -> Iterator[Batch | Mistake]:
+        """Yield the points of some statements in few batches, because a write has a cost for each shard it touches."""
+        bodies: list[bytes] = []
+        size = points = 0
+        for item in self._rows(reads):
+            if isinstance(item, Mistake):
+                yield item
+            elif isinstance(item, int):
+                points -= item
+            else:
+                body, count = item.lines()
+                yield from (Mistake(self._place(item.measurement), problem) for problem in sorted(item.problems))
+                bodies.append(body)
+                size, points = size + count, points + count
+            if size >= ROWS_PER_BATCH:
+                yield Batch(b"".join(bodies), max(points, 0))
+                bodies, size, points = [], 0, min(points, 0)
+        if size:
+            yield Batch(b"".join(bodies), max(points, 0))
+
+    def _rows(self, reads: Sequence[Read]) -> Iterator[Rows | Mistake | int]:
+        """Yield the rows. A number indicates that this many rows will be yielded again, because a statement failed."""
+        casts = [self._overlaps.casts(read.measurement, read.span) for read in reads]
+        selects = [
+            Select(number, *self._target, (read.measurement.name,), _columns(casts[number]), read.span, by_series=True)
+            for number, read in enumerate(reads)
+        ]
+        received: Counter[Select] = Counter()
+        held: Rows | None = None
+        header = None
+        for event in run_selects(self._server, selects, self._cuts_ns):
+            measurement = reads[event.select.number].measurement
+            if isinstance(event, Failure):
+                repeated = received.pop(event.select, 0)
+                yield Mistake(self._place(measurement.name), event.error) if event.error else repeated
+                continue
+            series = event.series
+            if held is None or held.count >= ROWS_PER_BATCH or header != (event.select.number, series["columns"]):
+                if held is not None:
+                    yield held
+                header = (event.select.number, series["columns"])
+                held = Rows(measurement.name, casts[event.select.number] or _fields(measurement, series["columns"]))
+            before = held.count
+            held.add(series.get("tags") or {}, series["values"])
+            received[event.select] += held.count - before
+        if held is not None:
+            yield held
+
+    def _place(self, measurement: str) -> str:
+        return ".".join((*self._target, measurement))
+
+
+def _columns(casts: Casts | None) -> str:
+    if casts is None:
+        return "*::field"
+    return ", ".join(f"{quote_identifier(name)}::{kind.value} AS c{n}" for n, (name, kind) in enumerate(casts))
+
+
+def _fields(measurement: Measurement, columns: Sequence[str]) -> Fields:
+    known = {name: next(iter(types)) for name, types in measurement.types.items() if len(types) == 1}
+    return [(name, known.get(name)) for name in columns[1:]]

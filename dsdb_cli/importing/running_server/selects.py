@@ -1,0 +1,166 @@
+"""Runs SELECT statements, and splits those that exceed a limit of the server.
+
+``max-select-point`` and ``query-timeout`` are avoided with shorter time ranges, and ``max-select-series`` with
+conditions on tags. The two halves of a statement are complements, so together they always select the same values.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, NamedTuple
+
+from dsdb_cli.importing.names import Recoded
+from dsdb_cli.importing.running_server.connection import Server
+from dsdb_cli.importing.running_server.plan import Span
+from dsdb_cli.shell.command_parser import quote_identifier
+
+_REPLACED = "\ufffd"
+_ASCII_SYMBOL = re.compile(r"[^\w\x80-\U0010ffff]")
+_SERIES_LIMIT = "max-select-series limit"
+_SIZE_LIMITS = ("max-select-point limit", "query-timeout limit")
+_MIN_SPLIT_NS = 1_000_000_000
+"""A shorter time range is split by series first."""
+
+_TagValues = tuple[tuple[str, tuple[str, ...]], ...]
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Select:
+    """A statement. ``number`` identifies it for the caller, and is inherited by the statements it is split into.
+
+    ``tags`` has the tag values that ``conditions`` still allow; None if the tag values have not been listed yet.
+    """
+
+    number: int
+    database: str
+    policy: str
+    measurements: tuple[str, ...]
+    columns: str
+    span: Span
+    by_series: bool = False
+    conditions: tuple[str, ...] = ()
+    tags: _TagValues | None = None
+
+    @property
+    def sources(self) -> str:
+        """The text of the FROM clause."""
+        return ", ".join(source_text(self.database, self.policy, name) for name in self.measurements)
+
+    @property
+    def text(self) -> str:
+        """The statement in InfluxQL."""
+        where = " AND ".join((f"time >= {self.span.start_ns}", f"time <= {self.span.end_ns - 1}", *self.conditions))
+        group = " GROUP BY *" if self.by_series else ""
+        return f"SELECT {self.columns} FROM {self.sources} WHERE {where}{group}"  # noqa: S608 - names are quoted
+
+
+class Chunk(NamedTuple):
+    """Some rows of one series: a mapping with ``name``, ``tags``, ``columns`` and ``values``."""
+
+    select: Select
+    series: Mapping[str, Any]
+
+
+class Failure(NamedTuple):
+    """The chunks of a statement may be incomplete. If ``error`` is empty, all of its rows will be yielded again."""
+
+    select: Select
+    error: str = ""
+
+
+def is_quotable(name: str) -> bool:
+    """Return whether a statement can contain a name. Only a regular expression finds a name that is not UTF-8."""
+    return not isinstance(name, Recoded) and _REPLACED not in name and "\r" not in name and "\0" not in name
+
+
+def source_text(database: str, policy: str, measurement: str) -> str:
+    """Return a measurement as the FROM clause specifies it."""
+    name = quote_identifier(measurement) if is_quotable(measurement) else f"/^{_pattern(measurement)}$/"
+    return f"{quote_identifier(database)}.{quote_identifier(policy)}.{name}"
+
+
+def _pattern(name: str) -> str:
+    shown = name.shown if isinstance(name, Recoded) else name
+    return _ASCII_SYMBOL.sub(lambda symbol: f"\\x{ord(symbol[0]):02x}", shown).replace(_REPLACED, ".")
+
+
+def run_selects(server: Server, selects: Sequence[Select], cuts_ns: Sequence[int] = ()) -> Iterator[Chunk | Failure]:
+    """Yield the rows of statements. ``cuts_ns`` are the preferred times at which to split one, in ascending order."""
+    requests = deque([selects])
+    while requests:
+        request = requests.popleft()
+        last, error = 0, ""
+        for result in server.stream([select.text for select in request]) if request else ():
+            if "error" in result:
+                error = str(result["error"])
+                continue
+            last = result.get("statement_id", 0)
+            select = request[last]
+            for series in result.get("series") or ():
+                # A regular expression can also match other measurements, which have their own statements.
+                if series["name"] in select.measurements:
+                    yield Chunk(select, series)
+        if not error:
+            continue
+        # InfluxDB does not reliably report which statement failed: it is the last one with a result, or the next one.
+        select = request[last]
+        if len(request) > 1:
+            following = [[select], request[last + 1 : last + 2], request[last + 2 :]]
+        else:
+            following = [[half] for half in _halves(server, select, error, cuts_ns)]
+        yield Failure(select, "" if following else error)
+        requests.extendleft(reversed(following))
+
+
+def _halves(server: Server, select: Select, error: str, cuts_ns: Sequence[int]) -> list[Select]:
+    """Return two smaller statements that may succeed, or none."""
+    is_too_large = any(limit in error for limit in _SIZE_LIMITS)
+    if len(select.measurements) > 1:
+        middle = len(select.measurements) // 2
+        parts = (select.measurements[:middle], select.measurements[middle:])
+        return [replace(select, measurements=part) for part in parts]
+    if is_too_large and select.span.end_ns - select.span.start_ns > _MIN_SPLIT_NS:
+        return _by_time(select, cuts_ns)
+    if is_too_large:
+        return _by_series(server, select) or _by_time(select, cuts_ns)
+    return _by_series(server, select) if _SERIES_LIMIT in error else []
+
+
+def _by_time(select: Select, cuts_ns: Sequence[int]) -> list[Select]:
+    start_ns, end_ns = select.span
+    inside = [cut_ns for cut_ns in cuts_ns if start_ns < cut_ns < end_ns]
+    cut_ns = inside[len(inside) // 2] if inside else (start_ns + end_ns) // 2
+    if cut_ns == start_ns:
+        return []
+    return [replace(select, span=Span(start_ns, cut_ns)), replace(select, span=Span(cut_ns, end_ns))]
+
+
+def _by_series(server: Server, select: Select) -> list[Select]:
+    tags = _tag_values(server, select) if select.tags is None else select.tags
+    if not tags:
+        return []
+    (key, values), *others = sorted(tags, key=lambda tag: -len(tag[1]))
+    # The series without this tag are in the second half, which therefore can be split until it has no value left.
+    middle = (len(values) + 1) // 2
+    first, second = values[:middle], values[middle:]
+    pattern = f"/^(?:{'|'.join(map(_pattern, first))})$/"
+    halves = (("=~", first if len(first) > 1 else ()), ("!~", second))
+    return [
+        replace(
+            select,
+            conditions=(*select.conditions, f"{quote_identifier(key)}::tag {operator} {pattern}"),
+            tags=(*others, *([(key, left)] if left else ())),
+        )
+        for operator, left in halves
+    ]
+
+
+def _tag_values(server: Server, select: Select) -> _TagValues:
+    found: dict[str, list[str]] = {}
+    for _, row in server.show(f"SHOW TAG VALUES FROM {select.sources} WITH KEY =~ /.*/", select.database):
+        if is_quotable(row["key"]) and row["value"]:
+            found.setdefault(row["key"], []).append(row["value"])
+    return tuple((key, tuple(values)) for key, values in found.items())

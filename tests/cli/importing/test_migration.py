@@ -1,0 +1,121 @@
+"""Every kind of InfluxDB source arrives in a real cluster with its names and types, or reports what is missing."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.live.daemons import Daemon
+from tests.reference.servers.influxd import Influxd
+from tests.reference.servers.influxd import influxd as running_influxd
+
+pytestmark = [pytest.mark.slow, pytest.mark.debian]
+
+_DAY_NS = 86_400 * 10**9
+_START_NS = 19_723 * _DAY_NS
+_NAMES = r"""
+disk\io\ a\,b,pa\th=C:\Temp\\x,k\\,2=v\\ w\=" disk\reads=1,two\\slashes=2,q\"uote=3,odd\\\,one=4,a\ b\=c=5 1
+quo\"te\=d,t=#1 v="C:\\dir\\" 1
+""".strip()
+_CHANGING = ["1.5", '"off"', "9007199254740993i", "true", "2.5"]
+
+
+@pytest.fixture(scope="module")
+def old(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Influxd, Path]]:
+    """A server with small limits, unusual names, and types that changed before the shard duration did."""
+    directory = tmp_path_factory.mktemp("old")
+    limits = "[coordinator]\nmax-select-series = 2\nmax-select-buckets = 1\nmax-concurrent-queries = 2"
+    with running_influxd(directory, http=["max-row-limit = 1"], sections=limits) as server:
+
+        def run(statement: str) -> None:
+            assert "error" not in server.result(statement, db="home")
+
+        run("CREATE DATABASE first")
+        run("CREATE DATABASE home WITH SHARD DURATION 1d")
+        run("CREATE RETENTION POLICY copies ON home DURATION INF REPLICATION 2")
+        run("CREATE SUBSCRIPTION alerts ON home.copies DESTINATIONS ALL 'udp://127.0.0.1:9'")
+        for name in ("ann", "bob"):
+            run(f"CREATE USER {name} WITH PASSWORD 'secret'")
+            run(f"CREATE CONTINUOUS QUERY {name} ON home BEGIN SELECT max(v) INTO o FROM m GROUP BY time(1w) END")
+        server.write("first", _NAMES)
+        server.write("first", "\n".join(f"wide,a={n % 5},b=x/{n % 3} v={n}i {n}\nwide v={n}i {n}" for n in range(30)))
+        for day, value in enumerate(_CHANGING):
+            server.write("home", f"mode v={value},w={day}i {_START_NS + day * _DAY_NS}")
+        server.write("home", f"level v=20 {_START_NS}")
+        run("ALTER RETENTION POLICY autogen ON home SHARD DURATION 52w")
+        for day in (-30, 30):
+            server.write("home", f"mode v=3.5 {_START_NS + day * _DAY_NS}\nlevel v=7i {_START_NS + day * _DAY_NS}")
+        for part in ("meta", "data", "wal"):
+            shutil.copytree(directory / part, directory / "stopped" / part)
+        server.backup(directory / "backup", "-portable")
+        yield server, directory
+
+
+@pytest.mark.parametrize("kind", ["server", "backup", "stopped"])
+def test_everything_arrives(old: tuple[Influxd, Path], kind: str, dsdb: Any, cluster: Daemon) -> None:
+    server, directory = old
+    cluster.query("DROP DATABASE first; DROP DATABASE home; DROP USER ann; DROP USER bob")
+    done = dsdb(
+        "import", f"http://{server.address}" if kind == "server" else directory / kind, "-host", cluster.address
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "72 points are stored" in done.stderr
+
+    def stored(statement: str, database: str) -> Any:
+        return cluster.query(statement, db=database, epoch="ns")["results"][0]["series"]
+
+    [disk] = stored("SELECT * FROM /^disk/ GROUP BY *", "first")
+    assert (disk["name"], disk["tags"]) == (r"disk\io a,b", {r"pa\th": r"C:\Temp\\x", r"k\,2": r'v\ w="'})
+    fields = {r"disk\reads": 1, r"two\\slashes": 2, 'q"uote': 3, r"odd\\,one": 4, "a b=c": 5}
+    assert dict(zip(disk["columns"], disk["values"][0], strict=True)) == {"time": 1, **fields}
+    [quoted] = stored("SELECT * FROM /^quo/", "first")
+    assert (quoted["name"], quoted["values"]) == ('quo"te=d', [[1, "#1", "C:\\dir\\"]])
+    assert cluster.rows("SELECT count(v), sum(v) FROM first..wide", epoch="ns") == [[0, 60, 870]]
+
+    for day, value in enumerate([1.5, "off", 9007199254740993, True, 2.5]):
+        rows = cluster.rows(f"SELECT v, w FROM home..mode WHERE time = {_START_NS + day * _DAY_NS}")
+        assert [(type(v), v, w) for _, v, w in rows] == [(type(value), value, day)]
+    assert cluster.rows("SHOW FIELD KEYS ON home FROM level") == [["v", "float"], ["v", "integer"]]
+    assert ["autogen", "0s", "8736h0m0s"] in [row[:3] for row in cluster.rows("SHOW RETENTION POLICIES ON home")]
+    assert [row[0] for row in cluster.rows("SHOW USERS")] == ["ann", "bob"]
+    assert [row[0] for series in stored("SHOW CONTINUOUS QUERIES", "") for row in series.get("values", [])] == [
+        "ann",
+        "bob",
+    ]
+    for omission in ('the subscription "alerts" on home.copies', "passwords", "replication factors"):
+        assert f"Not copied: {omission}" in done.stderr
+    assert "home.copies had 2." in done.stderr
+
+
+def test_a_name_that_cannot_be_written_is_reported(influxd: Influxd, database: str, dsdb: Any, cluster: Daemon) -> None:
+    influxd.write(database, "m v=1 1")
+    for target in (r'v AS "a\\,b", v AS ok INTO n', 'v INTO "#comment"'):
+        assert "error" not in influxd.result(f"SELECT {target} FROM m", db=database)
+    done = dsdb("import", f"http://{influxd.address}", "-database", database, "-host", cluster.address)
+    assert done.returncode == 1
+    assert r'the field key "a\,b" cannot be written as line protocol' in done.stderr
+    assert 'the measurement name "#comment" cannot be written as line protocol' in done.stderr
+    assert rf'{database}.autogen.n: the cluster is missing 1 value (1 of "a\,b")' in done.stdout
+    assert cluster.rows(f"SHOW FIELD KEYS ON {database} FROM n") == [["ok", "float"]]
+
+
+def test_servers_that_limit_the_points_of_a_query(dsdb: Any, cluster: Daemon, tmp_path: Path) -> None:
+    limits = {"coordinator": ["max-select-point = 40", "max-select-series = 3"], "http": ["max-row-limit = 1"]}
+    limited = Daemon(tmp_path / "limited", settings=limits).start()
+    try:
+        limited.query("CREATE DATABASE limited")
+        lines = (f"m{n % 2},t={n % 7} a={n},b={n}i {_START_NS + n * _DAY_NS // 4}" for n in range(200))
+        limited.write("\n".join(lines), db="limited")
+        done = dsdb("import", f"http://{limited.address}", "-host", cluster.address)
+        assert done.returncode == 0, done.stdout + done.stderr
+        assert "200 points are stored" in done.stderr
+        assert cluster.rows("SELECT count(a), sum(b) FROM limited..m0", epoch="ns") == [[0, 100, 9900]]
+        limited.query("DROP DATABASE limited")
+        back = dsdb("import", f"http://{cluster.address}", "-database", "limited", "-host", limited.address)
+        assert back.returncode == 0, "the limits of the cluster do not prevent the verification"
+    finally:
+        limited.kill()
