@@ -14,6 +14,9 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from dsdb_cli.importing.kinds import open_source
+from dsdb_cli.importing.options import SourceOptions
+from dsdb_cli.importing.source import Points
 from dsdb_cli.main import run
 from dsdb_cli.shell.command_parser import quote_identifier as quoted
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
@@ -206,6 +209,17 @@ def test_parts_of_an_export_and_flags(plant: Daemon, new: Daemon, tmp_path: Path
     assert new.rows("SELECT flow FROM copy.raw.m, copy.archive.m", epoch="ns") == [[3 * DAY_NS, 2]]
     assert load(new, archive.with_name("raw"), "-database", "flat", "-policy", "autogen", "-to", "1970-01-03") == 0
     assert new.rows("SELECT * FROM flat.autogen.pump", epoch="ns") == [[DAY_NS, 1, "007", ""]]
+
+
+@pytest.mark.parametrize("output_format", ["parquet", "csv"])
+def test_resuming_reads_exactly_the_remaining_points(plant: Daemon, tmp_path: Path, output_format: str) -> None:
+    write(plant, "\n".join(f"many v={number} {number}" for number in range(40_000)), "plant")
+    assert export(plant, tmp_path / "out", output_format) == 0
+    source = open_source(str(tmp_path / "out"), SourceOptions())
+    batches = [item for item in source.read() if isinstance(item, Points)]
+    assert sum(batch.count for batch in batches) == 40_003 > max(batch.count for batch in batches) + 3
+    for done, batch in enumerate(batches, 1):
+        assert [item for item in source.read(batch.position) if isinstance(item, Points)] == batches[done:]
 
 
 def test_changed_csv_files(plant: Daemon, new: Daemon, tmp_path: Path, dsdb: Run) -> None:
