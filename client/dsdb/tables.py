@@ -106,10 +106,10 @@ def read_table(data: Any) -> Any:
         columns = all(isinstance(value, Iterable) and not isinstance(value, str | bytes) for value in data.values())
         if not columns or not data:
             return read_table([data])
-        return pa.table({name: _with_nulls(one) if isinstance(one, list) else one for name, one in data.items()})
+        return pa.table({name: _column_values(one) if isinstance(one, list) else one for name, one in data.items()})
     if isinstance(data, list | tuple) and all(isinstance(row, Mapping) for row in data):
         names = dict.fromkeys(name for row in data for name in row)
-        return pa.table({name: _with_nulls([row.get(name) for row in data]) for name in names})
+        return pa.table({name: _column_values([row.get(name) for row in data]) for name in names})
     if hasattr(data, "__arrow_c_stream__") or hasattr(data, "__arrow_c_array__"):
         return pa.table(data)
     raise TypeError(
@@ -122,13 +122,16 @@ def _is_pandas(data: Any, class_name: str) -> bool:
     return isinstance(data, getattr(sys.modules.get("pandas"), class_name, ()))
 
 
-def _with_nulls(values: list[Any]) -> list[Any]:
-    """Replace the missing values of pandas by None. Arrow would convert NaT to a date in the year 1."""
+def _column_values(values: list[Any]) -> Any:
+    """Prepare a list that may contain pandas values. Arrow rejects NaT and truncates timestamps to microseconds."""
     pandas = sys.modules.get("pandas")
     if pandas is None:
         return values
     no_time, no_value = pandas.NaT, pandas.NA
-    return [None if value is no_time or value is no_value else value for value in values]
+    values = [None if value is no_time or value is no_value else value for value in values]
+    if pandas.Timestamp in set(map(type, values)) and any(getattr(value, "nanosecond", 0) for value in values):
+        return pa.array(values, pa.timestamp("ns", "UTC"))
+    return values
 
 
 def _from_pandas(frame: Any) -> Any:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import bisect
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from itertools import accumulate
 from typing import Any
 from urllib.parse import urlencode
 
+import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb.connection import Request
@@ -40,7 +41,7 @@ class TableWriter:
     def write(self, table: Any, layout: Layout) -> None:
         """Write all rows. Raises WriteError if some are not stored, ConnectionFailed and Unavailable if none can be."""
         layout.check(table.schema)
-        if layout.time is None and len(table) > (len(table.group_by(layout.tags).aggregate([])) if layout.tags else 1):
+        if layout.time is None and len(table) > _series_count(table, layout.tags):
             raise ValueError("rows with the same tags have no time, so that only the last would stay: say time=…")
         target = "/api/v3/write_lp?" + urlencode({**self._fields, "precision": layout.precision(table.schema)})
         for first, lines in _made_ahead(table, layout):
@@ -81,6 +82,17 @@ class TableWriter:
             self._parts[dropped[1]] = count + int(dropped[2]), begin, first + len(texts) - 1
         else:
             raise WriteError(sentence)
+
+
+def _series_count(table: Any, tags: Sequence[str]) -> int:
+    """Return the number of distinct tag sets. A null and an empty string both mean that the tag is missing."""
+    columns = {}
+    for name in tags:
+        values = table[name]
+        if pa.types.is_dictionary(values.type):  # Arrow cannot decode a dictionary of string views directly.
+            values = values.cast(pa.dictionary(values.type.index_type, pa.large_string()))
+        columns[name] = values.cast(pa.large_string()).fill_null("")
+    return len(pa.table(columns).group_by(list(columns)).aggregate([])) if tags else 1
 
 
 def _made_ahead(table: Any, layout: Layout) -> Iterator[tuple[int, Lines]]:

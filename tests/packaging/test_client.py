@@ -79,6 +79,9 @@ rejected(shuffled["v"], ValueError, "have no time")
 rejected(pandas.Series([1.5]), TypeError, "needs a name")
 rejected(shuffled.set_axis(["2026-01-01", "2026-01-02", "2026-01-03"]), ValueError, "to_datetime", tags="host")
 rejected(pandas.DataFrame([[1, 2]] * 3, days).stack().rename("v"), ValueError, "overwrite each other")
+rejected({"host": ["", None], "v": [1, 2]}, ValueError, "have no time", tags="host")
+close = [days[0] + pandas.Timedelta(number) for number in (1, 2)]
+assert stored([{"time": time, "v": 1} for time in close])["time"] == close
 gap = frame.assign(time=[days[0], pandas.NaT, days[2]])
 for data in gap, gap.set_index("time").rename_axis(None), gap.to_dict("records"), gap.to_dict("list"):
     rejected(data, dsdb.WriteError, "has no time")

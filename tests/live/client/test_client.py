@@ -65,6 +65,16 @@ def test_incompatible_types_of_a_field_get_separate_columns(node: Daemon, db: ds
         node.query(f"DROP MEASUREMENT item_{name}", db="weather", **LOGIN)
 
 
+@pytest.mark.parametrize("kind", [pl.String, pl.Categorical, pl.Enum(["", "a"])])
+def test_rows_without_timestamps_need_distinct_tags(node: Daemon, db: dsdb.Client, kind: pl.DataType) -> None:
+    frame = pl.DataFrame({"host": pl.Series(["a", "", None], dtype=kind), "v": [1, 2, 3]})
+    with pytest.raises(ValueError, match="have no time"):
+        db.write(frame, "untimed", tags="host")
+    db.write(frame.head(2), "untimed", tags="host")
+    assert sorted(row["v"] for row in db.influxql("SELECT v FROM untimed").rows()) == [1, 2]
+    node.query("DROP MEASUREMENT untimed", db="weather", **LOGIN)
+
+
 def test_a_frame_comes_back(node: Daemon, db: dsdb.Client) -> None:
     frame = many(30_000)
     db.write(frame, measurement="air", tags=["city"])
