@@ -39,8 +39,7 @@ def points_of(measurement: Any, tags: Mapping[str, Any], times: Any, fields: Map
     ``measurement`` is a name, or an array with the name for each row. ``times`` are int64 nanoseconds. ``fields`` are
     float64, int64, bool or string arrays.
     """
-    names = pa.repeat(measurement, len(times)) if isinstance(measurement, str) else measurement
-    keys, index = _series([names, *tags.values()], tuple(tags), tag_text)
+    keys, index = series_of(_names(measurement, len(times)), tags, tag_text)
     columns = {key: Column.from_arrow(values) for key, values in fields.items()}
     return Points("", keys, index, np.asarray(times), columns)
 
@@ -57,13 +56,13 @@ def exact_lines(measurement: Any, tags: Mapping[str, Any], times: Any, fields: S
     """
     if not len(times):
         return ExactLines(b"", 0, {})
-    names = pa.repeat(measurement, len(times)) if isinstance(measurement, str) else measurement
+    names = _names(measurement, len(times))
     encoded = [one if pa.types.is_dictionary(one.type) else one.dictionary_encode() for one in (names, *tags.values())]
     columns = {}
     for key, values in sorted(fields, key=lambda field: field[0].startswith(_SKIPPED_BEFORE_FIELDS)):
         column = Column.from_arrow(values)
         columns[possible_keys(key, column.type)[1]] = column
-    keys, index = _series(encoded, tuple(tags), str)
+    keys, index = series_of(encoded[0], dict(zip(tags, encoded[1:], strict=True)))
     points = Points("", keys, index, np.asarray(times), columns)
     kept, skipped = np.ones(len(times), np.bool_), {}
     for cause, rows in _inexpressible(encoded, tuple(tags), fields).items():
@@ -108,23 +107,32 @@ def lines_of(points: Points) -> tuple[bytes, int]:
     return joined(lines), len(lines)
 
 
-def _series(columns: Sequence[Any], tags: Sequence[str], convert: Callable[[str], str]) -> tuple[list[bytes], Int32s]:
-    """The keys of the distinct series, and the position of each row's series among them.
+def _names(measurement: Any, count: int) -> Any:
+    if not isinstance(measurement, str):
+        return measurement
+    return pa.DictionaryArray.from_arrays(np.zeros(count, np.int32), [measurement])
 
-    ``columns`` has the measurements and then the values of ``tags``, to which ``convert`` is applied.
+
+def series_of(names: Any, tags: Mapping[str, Any], convert: Callable[[str], str] = str) -> tuple[list[bytes], Int32s]:
+    """Return the keys of the distinct series, and the index of each row's series among them.
+
+    ``names`` has the measurement of each row. ``convert`` is applied to the tag values.
     """
-    combined = np.zeros(len(columns[0]), dtype=np.int64)
+    index, count = np.zeros(len(names), np.int32), min(1, len(names))
     texts, codes = [], []
-    for array in columns:
+    for array in (names, *tags.values()):
         encoded = array if pa.types.is_dictionary(array.type) else array.dictionary_encode()
         texts.append(encoded.dictionary.cast(pa.string()).to_pylist())
         codes.append(encoded.indices.cast(pa.int64()).fill_null(-1).to_numpy(zero_copy_only=False))
-        # Numbered anew after each tag, so that the number stays below the product of the rows and one tag's values.
-        _, combined = np.unique(combined * (len(texts[-1]) + 1) + codes[-1] + 1, return_inverse=True)
-    _, first, index = np.unique(combined, return_index=True, return_inverse=True)
+        if len(texts[-1]) > 1 or encoded.null_count:
+            # Renumbering after each tag keeps the numbers below the product of the rows and one tag's values.
+            combined = pa.array(index.astype(np.int64) * (len(texts[-1]) + 1) + codes[-1] + 1).dictionary_encode()
+            index, count = combined.indices.to_numpy(zero_copy_only=False, writable=True), len(combined.dictionary)
+    examples = np.zeros(count, np.int64)
+    examples[index] = np.arange(len(index))
     keys = []
-    for row in first.tolist():
+    for row in examples.tolist():
         name, *values = (own[code[row]] if code[row] >= 0 else "" for own, code in zip(texts, codes, strict=True))
         pairs = sorted((key, text) for key, value in zip(tags, values, strict=True) if (text := convert(value)))
         keys.append(Series(name, tuple(pairs)).key())
-    return keys, index.astype(np.int32)
+    return keys, index

@@ -26,19 +26,25 @@ def format_lines(points: Points, start: int, stop: int) -> Any:
     Rows without any value that line protocol can express (not a number, infinity) are left out. The work of a few
     thousand rows takes some milliseconds.
     """
-    values = [_cells(key, column.slice(start, stop)) for key, column in points.fields.items()]
-    if not values or stop <= start:
+    cells = [_cells(key, column.slice(start, stop)) for key, column in points.fields.items()]
+    if not cells or stop <= start:
         return pa.array([], _TEXT)
-    parts = [_keys(points, start, stop), pa.array(points.time_ns[start:stop]).cast(_TEXT), *values]
-    some = functools.reduce(pc.or_, map(pc.is_valid, values))
-    if not pc.all(some).as_py():
-        parts = [part.filter(some) for part in parts]
-    keys, times, *values = parts
+    keys, times = _keys(points, start, stop), pa.array(points.time_ns[start:stop]).cast(_TEXT)
+    if not any(values.null_count for _, values, _ in cells):
+        # Each join copies all characters, so complete rows are joined in one step.
+        parts, separator = [keys], " "
+        for prefix, values, suffix in cells:
+            parts += [separator + prefix, values]
+            separator = f"{suffix},"
+        return pc.binary_join_element_wise(*parts, f"{separator[:-1]} ", times, "\n", "")
+    columns = [pc.binary_join_element_wise(*parts, "") for parts in cells]
+    some = functools.reduce(pc.or_, map(pc.is_valid, columns))
+    if some.false_count:
+        keys, times, *columns = (array.filter(some) for array in (keys, times, *columns))
     if len(keys) == 0:
         return keys
-    fields = pc.binary_join_element_wise(*values, ",", null_handling="skip")
-    lines = pc.binary_join_element_wise(keys, fields, times, " ")
-    return pc.binary_join_element_wise(lines, "\n", "")
+    fields = pc.binary_join_element_wise(*columns, ",", null_handling="skip")
+    return pc.binary_join_element_wise(keys, " ", fields, " ", times, "\n", "")
 
 
 def joined(lines: Any) -> bytes:
@@ -57,17 +63,13 @@ def _keys(points: Points, start: int, stop: int) -> Any:
     return keys.cast(_TEXT).take(pa.array(rows))
 
 
-def _cells(key: str, column: Column) -> Any:
-    """``key=value`` of each row, null for a missing value."""
-    values = column.to_arrow()
+def _cells(key: str, column: Column) -> tuple[str, Any, str]:
+    """Return the text before each value, the values as strings (null if missing), and the text after each value."""
+    values, prefix = column.to_arrow(), field_of(key).translate(_FIELD_KEY_ESCAPES) + "="
     if column.type is FieldType.STRING:
-        escaped = pc.replace_substring(pc.replace_substring(values, "\\", "\\\\"), '"', '\\"')
-        texts = pc.binary_join_element_wise('"', escaped, '"', "")
-    elif column.type is FieldType.INTEGER:
-        texts = pc.binary_join_element_wise(values.cast(_TEXT), "i", "")
-    elif column.type is FieldType.BOOLEAN:
-        texts = pc.if_else(values, "true", "false")
-    else:
-        finite = pc.if_else(pc.is_finite(values), values, pa.scalar(None, pa.float64()))
-        texts = finite.cast(_TEXT)
-    return pc.binary_join_element_wise(field_of(key).translate(_FIELD_KEY_ESCAPES), texts, "=")
+        return f'{prefix}"', pc.replace_substring(pc.replace_substring(values, "\\", "\\\\"), '"', '\\"'), '"'
+    if column.type is FieldType.INTEGER:
+        return prefix, values.cast(_TEXT), "i"
+    if column.type is FieldType.BOOLEAN:
+        return prefix, pc.if_else(values, "true", "false"), ""
+    return prefix, pc.if_else(pc.is_finite(values), values, pa.scalar(None, pa.float64())).cast(_TEXT), ""
