@@ -2,26 +2,20 @@
 
 from __future__ import annotations
 
-import io
-import json
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby, pairwise
 from operator import itemgetter
 from typing import Any
-from urllib.parse import urlencode
 
 import numpy as np
-import pyarrow as pa
 
-from dsdb_cli.errors import BadAnswer, ConnectionFailed, RequestRefused, StaleResult
+from dsdb_cli.errors import StaleResult
 from dsdb_cli.exporting.catalog import Measurement, Policy
 from dsdb_cli.exporting.ranges import TimeRange
 from dsdb_cli.exporting.stale_results import StaleResults
-from dsdb_cli.output.piece_file import PieceFile
+from dsdb_cli.server.arrow_query import query_batches
 from dsdb_cli.server.client import Client
 from dsdb_cli.shell.command_parser import quote_identifier
-
-ARROW = "application/vnd.apache.arrow.stream"
 
 
 def read_points(
@@ -40,35 +34,13 @@ def read_points(
         f"SELECT {', '.join(columns)} FROM {', '.join(sources)} "  # noqa: S608 - names are quoted
         f"WHERE time >= {span.start} AND time < {span.stop}"
     )
-    # A limit of rows counts for answers that are one document.
-    body = urlencode({"q": statement, "chunked": "true"}).encode()
-    headers = {
-        "Accept": ARROW,
-        "Accept-Encoding": "identity",
-        "Content-Type": "application/x-www-form-urlencoded",
-    }
-    answer = client.open("POST", "/query", body, headers)
-    pieces = client.pieces(answer, 1 << 20)
-    if answer.headers.get_content_type() != ARROW:
-        text = b"".join(pieces)
-        if answer.status == 200:
-            raise BadAnswer(f"{client.endpoint.url} gives no Arrow streams: export from a node of this version.")
-        raise RequestRefused(answer.status, _reason(text))
+    warning, batches = query_batches(client, statement)
     try:
-        stale.check(answer.headers.get("X-DSDB-Warning", ""))
+        stale.check(warning)
     except StaleResult:
         client.close()  # The body is unread, so the connection cannot be reused.
         raise
-    return _batches(client, io.BufferedReader(PieceFile(pieces), 1 << 20))
-
-
-def _reason(body: bytes) -> str:
-    """The error in an answer."""
-    text = body.decode(errors="replace").strip()
-    try:
-        return str(json.loads(text)["error"])
-    except (ValueError, TypeError, KeyError):
-        return text
+    return batches
 
 
 def by_name(batches: Iterable[Any]) -> Iterator[tuple[str, Iterator[Any]]]:
@@ -86,17 +58,3 @@ def _pieces_of(batch: Any) -> Iterator[tuple[str, Any]]:
     for start, stop in pairwise(bounds):
         if start < stop:
             yield names[start].as_py(), rows.slice(start, stop - start)
-
-
-def _batches(client: Client, body: io.BufferedReader) -> Iterator[Any]:
-    """The batches of every stream in the body. Raises ConnectionFailed where it ends early."""
-    try:
-        while body.peek(1):
-            with pa.ipc.open_stream(body) as stream:
-                yield from stream
-    except (pa.ArrowInvalid, OSError) as error:
-        client.close()
-        raise ConnectionFailed(f"The answer of {client.endpoint.url} ended early: {error}") from error
-    except GeneratorExit:
-        client.close()
-        raise
