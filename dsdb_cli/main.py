@@ -73,6 +73,8 @@ def _run_program(words: Sequence[str]) -> int:
 
         return run_node(words[1:], os.environ)
     if program is Program.IMPORT:
+        # Arrow reads this when it is loaded. Its own allocator retains about 30 MB more.
+        os.environ.setdefault("ARROW_DEFAULT_MEMORY_POOL", "system")
         from dsdb_cli.commands.import_data import run_import
 
         return run_import(words[1:], os.environ)

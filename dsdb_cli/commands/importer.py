@@ -13,7 +13,7 @@ from dsdb_cli.importing.kinds import open_source
 from dsdb_cli.importing.lines import each_line
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.pace import Pace
-from dsdb_cli.importing.source import Definition, Item, Mistake, Points
+from dsdb_cli.importing.source import Definition, Item, Mistake, Note, Points
 from dsdb_cli.importing.writes import BatchWriter
 from dsdb_cli.server.client import Client
 from dsdb_cli.terminal import shown_lines
@@ -82,9 +82,9 @@ class Importer:
             elif told is not None:
                 _log(told.text)
         elif isinstance(item, Mistake):
-            self.failed += 1
-            _log(f"error: {item.place}: {item.cause}")
-        else:
+            self.failed += max(1, item.rows)
+            _log(f"error: {item.place}: {item.cause}" + (f": {item.text}" if item.text else ""))
+        elif isinstance(item, Note):
             _log(item.text)
 
     def _insert(self, points: Points) -> None:

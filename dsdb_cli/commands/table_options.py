@@ -1,4 +1,4 @@
-"""Flags of `dsdb import` that say how a table is to be read."""
+"""The flags of `dsdb import` that specify how a table is read."""
 
 from __future__ import annotations
 
@@ -9,38 +9,93 @@ from collections.abc import Mapping
 from dsdb_cli.errors import UsageError
 from dsdb_cli.flags import Kind, Parsed
 from dsdb_cli.importing.tables.options import TableOptions
+from dsdb_cli.importing.tables.times.epochs import EXCEL
+from dsdb_cli.importing.tables.times.patterns import format_pattern
+from dsdb_cli.importing.tables.times.zones import fixed_offset_s
 
-TABLE_FLAGS: Mapping[str, Kind] = dict.fromkeys(
-    ("time", "timezone", "dates", "decimal", "types", "encoding"), Kind.TEXT
-)
+_TEXT_FLAGS = (
+    "time", "time-format", "timezone", "dates", "decimal", "types", "encoding", "header", "delimiter", "missing"
+)  # fmt: skip
+TABLE_FLAGS: Mapping[str, Kind] = {**dict.fromkeys(_TEXT_FLAGS, Kind.TEXT), "keep-last": Kind.SWITCH}
 _TYPES = ("float", "integer", "string", "boolean")
 _DECIMALS = {"": "", "point": ".", ".": ".", "comma": ",", ",": ","}
+_DELIMITERS = {"tab": "\t", "\\t": "\t", "space": " ", "comma": ",", "semicolon": ";"}
 
 
 def table_options(parsed: Parsed) -> TableOptions:
-    """The options for tables. Raises UsageError for a value that a flag does not take."""
-    zone, dates, decimal = parsed.text("timezone", "UTC"), parsed.text("dates"), parsed.text("decimal")
-    try:
-        zoneinfo.ZoneInfo(zone)
-    except (ValueError, OSError, zoneinfo.ZoneInfoNotFoundError):
-        raise _refused("timezone", zone, "a name such as Europe/Berlin") from None
-    if dates not in ("", "day-first", "month-first"):
-        raise _refused("dates", dates, "day-first or month-first")
+    """Return the options for tables. Raises UsageError if a flag has an invalid value."""
+    dates, decimal = parsed.text("dates"), parsed.text("decimal")
+    if dates not in ("", "day-first", "month-first", "year-first"):
+        raise _invalid("dates", dates, "day-first, month-first or year-first")
     if decimal not in _DECIMALS:
-        raise _refused("decimal", decimal, "point or comma")
+        raise _invalid("decimal", decimal, "point or comma")
+    delimiter = _DELIMITERS.get(parsed.text("delimiter"), parsed.text("delimiter"))
+    if len(delimiter) > 1 or delimiter in ('"', "\n", "\r"):
+        raise _invalid("delimiter", delimiter, "one character, tab or space")
+    header, names = _header(parsed.text("header"))
+    return TableOptions(
+        time=parsed.text("time"),
+        zone=_zone(parsed.text("timezone")),
+        dates=dates,
+        decimal=_DECIMALS[decimal],
+        types=_types(parsed.text("types")),
+        encoding=_encoding(parsed.text("encoding")),
+        keeps_last=parsed.switch("keep-last") or ("tags" in parsed.values and not parsed.text("tags")),
+        header=header,
+        names=names,
+        delimiter=delimiter,
+        time_format=_time_format(parsed.text("time-format")),
+        missing=tuple(filter(None, map(str.strip, parsed.text("missing").split(",")))),
+    )
+
+
+def _header(text: str) -> tuple[int | None, tuple[str, ...]]:
+    if "," in text:
+        return 0, tuple(map(str.strip, text.split(",")))
+    if text and not text.isdecimal():
+        raise _invalid("header", text, "a line number, 0 for no header, or a list of column names")
+    return int(text) if text else None, ()
+
+
+def _zone(zone: str) -> str:
     try:
-        encoding = codecs.lookup(parsed.text("encoding", "utf-8")).name if parsed.text("encoding") else ""
+        if fixed_offset_s(zone) is None:
+            zoneinfo.ZoneInfo(zone)
+    except (ValueError, OSError, zoneinfo.ZoneInfoNotFoundError):
+        raise _invalid("timezone", zone, "a name such as Europe/Berlin, or an offset such as +01:00") from None
+    return zone
+
+
+def _encoding(name: str) -> str:
+    try:
+        return codecs.lookup(name).name if name else ""
     except LookupError:
-        raise _refused("encoding", parsed.text("encoding"), "a name such as cp1252 or cp1251") from None
-    types = {}
-    for pair in filter(None, parsed.text("types").split(",")):
-        column, _, wanted = pair.rpartition("=")
-        if not column or wanted not in _TYPES:
-            raise _refused("types", pair, f"column=type with one of {', '.join(_TYPES)}")
-        types[column.strip()] = wanted
-    keeps_last = "tags" in parsed.values and not parsed.text("tags")
-    return TableOptions(parsed.text("time"), zone, dates, _DECIMALS[decimal], types, encoding, keeps_last)
+        raise _invalid("encoding", name, "a name such as cp1252 or cp1251") from None
 
 
-def _refused(flag: str, value: str, expected: str) -> UsageError:
+def _time_format(text: str) -> str:
+    try:
+        if text not in ("", EXCEL):
+            format_pattern(text)
+    except ValueError as error:
+        raise _invalid("time-format", text, str(error)) from None
+    return text
+
+
+def _types(text: str) -> dict[str, str]:
+    """Parse ``a=float,b=string``. A column name may contain commas."""
+    types, start = {}, ""
+    for part in filter(None, text.split(",")):
+        column, sign, wanted = (start + part).rpartition("=")
+        start = "" if sign else f"{start}{part},"
+        if sign and (not column or wanted not in _TYPES):
+            raise _invalid("types", part, f"column=type with one of {', '.join(_TYPES)}")
+        if sign:
+            types[column.strip()] = wanted
+    if start:
+        raise _invalid("types", start[:-1], f"column=type with one of {', '.join(_TYPES)}")
+    return types
+
+
+def _invalid(flag: str, value: str, expected: str) -> UsageError:
     return UsageError(f'invalid value "{value}" for flag -{flag}: it takes {expected}')

@@ -11,9 +11,10 @@ from dataclasses import dataclass, replace
 from dsdb_cli.errors import ConnectionFailed
 from dsdb_cli.importing.definitions import define, run
 from dsdb_cli.importing.pace import Pace
+from dsdb_cli.importing.reconciling.ledger import Ledger
 from dsdb_cli.importing.report import Report
 from dsdb_cli.importing.saved_position import Progress, SavedPosition
-from dsdb_cli.importing.source import Definition, Mistake, Note, Points, Source
+from dsdb_cli.importing.source import Definition, Mistake, Note, Points, Skipped, Source
 from dsdb_cli.importing.writes import BatchWriter, Written
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.pool import ClientPool
@@ -31,31 +32,46 @@ class CopyOptions:
     points_per_second: int = 0
 
 
-class Copier:
-    """Copies one source."""
+@dataclass(frozen=True, slots=True)
+class _Write:
+    """A write in flight. ``malformed`` is the number of its lines that are not valid line protocol."""
 
-    def __init__(self, client: Client, options: CopyOptions, saved: SavedPosition, report: Report) -> None:
+    points: Points
+    malformed: int
+    future: Future[Written]
+
+
+class Copier:
+    """Copies one source. If there is a ``ledger``, every point that is sent is recorded in it."""
+
+    def __init__(
+        self, client: Client, options: CopyOptions, saved: SavedPosition, report: Report, ledger: Ledger | None
+    ) -> None:
         self._client = client
         self._clients = ClientPool(client)
         self._options = options
         self._saved = saved
         self._report = report
-        self._pending: deque[tuple[Points, Future[Written]]] = deque()
+        self._ledger = ledger
+        self._pending: deque[_Write] = deque()
         self._databases: set[str] = set()
         self._pace = Pace(options.points_per_second)
         self._share_at_start = -1.0
         self.progress = Progress()
-        self._behind_position = 0
-        """Points that are stored, and that a source which goes on at the position gives again."""
+        self._checkpoint = Progress()
+        """The progress without the rows that the source yields again if it continues at the last position."""
+        self.unconfirmed = 0
+        """The number of rows in failed write requests, which may or may not be stored."""
 
-    def copy(self, source: Source) -> Progress:
-        """Copy everything that is left of the source, also when a connection breaks meanwhile.
+    def copy(self, source: Source, start: Progress) -> None:
+        """Copy the source from the position of ``start``, and reconnect if the connection fails.
 
-        What is done is saved also when an error ends it.
+        If an error stops the import, the position is saved and ``progress`` counts every acknowledged row.
         """
-        self.progress = self._saved.load()
+        self._checkpoint = start
         tries = 0
         while True:
+            self.progress, self.unconfirmed = replace(self._checkpoint), 0
             begun = self.progress.position
             try:
                 self._copy_from(source, begun)
@@ -65,14 +81,11 @@ class Copier:
                 wait_s = retry_wait_s(tries, None)
                 if wait_s is None:
                     raise
-                self.progress = self._at_position()
                 self._report.say(f"{error.message.partition(chr(10))[0]} The import goes on in a moment.")
             time.sleep(wait_s)
         self._saved.clear()
-        return self.progress
 
     def _copy_from(self, source: Source, position: str) -> None:
-        self._behind_position = 0
         pool = ThreadPoolExecutor(WRITES_IN_FLIGHT, thread_name_prefix="dsdb-import")
         items = source.read(position)
         try:
@@ -86,10 +99,7 @@ class Copier:
             self._wait_for(0)
         except BaseException:
             pool.shutdown(cancel_futures=True)
-            while self._pending and _succeeded(self._pending[0][1]):
-                self._wait_for(len(self._pending) - 1)
-            self._pending.clear()
-            self._saved.save(self._at_position(), at_once=True)
+            self._count_finished_writes()
             raise
         finally:
             if isinstance(items, Generator):
@@ -97,25 +107,40 @@ class Copier:
             pool.shutdown()
             self._clients.close()
 
-    def _take(self, item: Definition | Note | Mistake) -> None:
+    def _count_finished_writes(self) -> None:
+        """Count the writes that were in flight. The position advances only up to the first write that failed."""
+        while self._pending and _succeeded(self._pending[0].future):
+            self._wait_for(len(self._pending) - 1)
+        if self._checkpoint.position:
+            self._saved.save(self._checkpoint, at_once=True)
+        for write in self._pending:
+            if _succeeded(write.future):
+                self._count(write)
+            elif not write.future.cancelled():
+                self.unconfirmed += write.points.count
+        self._pending.clear()
+
+    def _take(self, item: Definition | Note | Mistake | Skipped) -> None:
         if isinstance(item, Note):
             self._report.say(item.text)
+        elif isinstance(item, Skipped):
+            self.progress.skip(item.reason, item.rows)
         elif isinstance(item, Mistake):
-            self._left_out(item.place, item.cause)
+            self.progress.rejected += item.rows
+            self.progress.errors += not item.rows
+            self._report.mistake(item.place, item.cause, item.text, max(1, item.rows))
         elif told := define(self._client, item.statement):
             self._take(told)
 
-    def _left_out(self, place: str, cause: str, text: str = "", count: int = 1) -> None:
-        self.progress.left_out += count
-        self._report.mistake(place, cause, text, count)
-
     def _submit(self, pool: ThreadPoolExecutor, points: Points) -> None:
+        valid = self._ledger.add(points) if self._ledger else points.count
+        points = replace(points, parsed=None)
         self._wait_for(0 if points.ordered else WRITES_IN_FLIGHT - 1)
         if points.database not in self._databases:
             self._wait_for(0)
             run(self._client, f"CREATE DATABASE {quote_identifier(points.database)}")
             self._databases.add(points.database)
-        self._pending.append((points, pool.submit(self._write, points)))
+        self._pending.append(_Write(points, points.count - valid, pool.submit(self._write, points)))
 
     def _write(self, points: Points) -> Written:
         with self._clients.client() as client:
@@ -124,28 +149,28 @@ class Copier:
     def _wait_for(self, left: int) -> None:
         """Wait until at most ``left`` writes are in flight; they are counted in the order of the source."""
         while len(self._pending) > left:
-            points, future = self._pending[0]
-            written = future.result()
-            self._pending.popleft()
-            self.progress.stored += written.stored
-            for line in written.lines:
-                place = f"{points.file}:{points.line + line.number}" if points.line else "refused"
-                self._left_out(place, line.cause, line.text.decode("utf-8", errors="replace"))
-            if written.refused > len(written.lines):
-                self._left_out("", written.lines[-1].cause, count=written.refused - len(written.lines))
+            self._pending[0].future.result()
+            write = self._pending.popleft()
+            self._count(write)
+            points = write.points
             if points.position:
                 self.progress.position = points.position
-                self._behind_position = points.read_again
-            else:
-                self._behind_position += written.stored
-            self._saved.save(self._at_position())
+                self._checkpoint = replace(self.progress, accepted=self.progress.accepted - points.read_again)
+                self._saved.save(self._checkpoint)
             if self._share_at_start < 0:
                 self._share_at_start = points.read
-            self._report.progress(self.progress.stored, points.read, self._share_at_start)
+            self._report.progress(self.progress.accepted, points.read, self._share_at_start)
 
-    def _at_position(self) -> Progress:
-        """The progress as it is for a source that goes on at the position."""
-        return replace(self.progress, stored=self.progress.stored - self._behind_position)
+    def _count(self, write: _Write) -> None:
+        points, written = write.points, write.future.result()
+        self.progress.accepted += written.stored
+        self.progress.rejected += written.refused
+        self.progress.rejected_points += max(0, written.refused - write.malformed)
+        for line in written.lines:
+            place = f"{points.file}:{points.line + line.number}" if points.line else "rejected"
+            self._report.mistake(place, line.cause, line.text.decode("utf-8", errors="replace"))
+        if written.refused > len(written.lines):
+            self._report.mistake("rejected", written.lines[-1].cause, count=written.refused - len(written.lines))
 
 
 def _succeeded(future: Future[Written]) -> bool:

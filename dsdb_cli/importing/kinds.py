@@ -37,10 +37,10 @@ KINDS = (
     "dsdb_cli.importing.running_server",
     # A module with the functions `recognise` and `open_source`; the first one that recognises an input reads it.
     "dsdb_cli.importing.exports.source",
-    "dsdb_cli.importing.tables.parquet_source",
-    "dsdb_cli.importing.tables.annotated_csv",
+    "dsdb_cli.importing.tables.parquet.source",
+    "dsdb_cli.importing.tables.csv.annotated",
     "dsdb_cli.importing.line_file",
-    "dsdb_cli.importing.tables.csv_file",
+    "dsdb_cli.importing.tables.csv.source",
     "dsdb_cli.importing.influxdb_files.directory_source",
 )
 

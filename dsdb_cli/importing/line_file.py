@@ -14,19 +14,31 @@ from __future__ import annotations
 
 import json
 import re
-import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import astuple, dataclass
 from itertools import islice
 from pathlib import Path
 
 from dsdb_cli.importing.definitions import alter_shard_duration
 from dsdb_cli.importing.heading_values import name_in_heading
+from dsdb_cli.importing.implausible_times import implausible_time, modern_unit
 from dsdb_cli.importing.kinds import Input
-from dsdb_cli.importing.lines import complete_lines, each_line, is_plain, with_times, within
+from dsdb_cli.importing.lines import complete_lines, each_line, parse_body, parse_plain, times_of, with_times, within
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.source import Definition, Item, Mistake, Points, SourceError
+from dsdb_cli.importing.source import (
+    NOT_SELECTED,
+    OUTSIDE_TIME_RANGE,
+    Definition,
+    Item,
+    Mistake,
+    Note,
+    Points,
+    Skipped,
+    SourceError,
+)
+from dsdb_cli.importing.tables.csv.layout import looks_like_table
 from dsdb_cli.importing.text_input import open_text
+from dsdbd.model.columns import Points as Columns
 from dsdbd.model.line_protocol.grammar import LineProblem, scan_point
 from dsdbd.model.timestamps import PRECISION_NS
 
@@ -43,7 +55,11 @@ def recognise(found: Input) -> bool:
     """Whether the text begins with a heading or a statement, or has a point among its first lines."""
     texts = [line.text for line in islice(each_line(found.head + b"\n"), _EXAMINED_LINES) if line.text]
     begins = bool(texts) and (_HEADING.fullmatch(texts[0]) or _STATEMENT.match(texts[0]))
-    return bool(begins) or any(_is_point(text) for text in texts if not text.startswith(b"#"))
+    are_points = [_is_point(text) for text in texts if not text.startswith(b"#")]
+    if begins or 2 * sum(are_points) > len(are_points):
+        return True
+    # A line above the header of a table, such as "Station elevation=38", can be a valid point.
+    return any(are_points) and not looks_like_table(found.head.decode(errors="replace"))
 
 
 def open_source(found: Input, options: SourceOptions) -> LineFile:
@@ -70,7 +86,8 @@ class LineFile:
         self._path = path
         self._options = options
         self._precision = options.precision or "ns"
-        self._now = str(time.time_ns() // PRECISION_NS[self._precision]).encode()
+        self._now = str(options.now_ns // PRECISION_NS[self._precision]).encode()
+        self._has_warned = False
         self._place = _Place()
         self._found = False
         self._others: set[str] = set()
@@ -88,14 +105,15 @@ class LineFile:
                 yield from self._items(rest + b"\n", 1.0)
         if self._others and not self._found and not after:
             wanted = ".".join(filter(None, (self._options.database, self._options.retention_policy)))
-            yield Mistake(str(self._path), f"it has nothing of {wanted}, only of {', '.join(sorted(self._others))}")
+            others = ", ".join(sorted(self._others))
+            yield Mistake(str(self._path), f"it has nothing of {wanted}, only of {others}")
 
     def _items(self, block: bytes, share: float) -> Iterator[Item]:
         """Statements and points of whole lines."""
         place = self._place
-        if place.in_points and is_plain(block):
+        if place.in_points and (parsed := parse_plain(block, self._precision)) is not None:
             lines = block.count(b"\n")
-            yield from self._points(block, lines, lines, share, plain=True)
+            yield from self._points(block, lines, lines, share, parsed)
             return
         start = count = lines = 0
         for line in each_line(block):
@@ -144,8 +162,10 @@ class LineFile:
         self._place.offset += len(text)
         self._place.line += text.count(b"\n")
 
-    def _points(self, body: bytes, count: int, lines: int, share: float, *, plain: bool = False) -> Iterator[Points]:
-        """The batch of a body, which may have comments and blank lines; nothing if it has no point."""
+    def _points(
+        self, body: bytes, count: int, lines: int, share: float, parsed: Sequence[Columns] | None = None
+    ) -> Iterator[Item]:
+        """Yield the batch of a body, which may have comments and blank lines unless it is already ``parsed``."""
         place, options = self._place, self._options
         first_line = place.line
         place.offset += len(body)
@@ -166,25 +186,33 @@ class LineFile:
             or (options.retention_policy and policy != options.retention_policy)
         ):
             self._others.add(f"{database}.{policy}" if policy else database)
+            yield Skipped(NOT_SELECTED, count)
             return
         self._found = True
-        body = body if plain else with_times(body, self._now)
+        body = with_times(body, self._now) if parsed is None else body
         if not options.all_times:
-            unit_ns = PRECISION_NS[self._precision]
-            body, count = within(body, options.since_ns, options.to_ns, unit_ns)
-            if not count:
-                return
-        yield Points(
-            database,
-            policy,
-            body,
-            count,
-            json.dumps(astuple(place)),
-            precision=self._precision,
-            read=share,
-            file=str(self._path),
-            line=first_line,
-        )
+            body, inside = within(body, options.since_ns, options.to_ns, PRECISION_NS[self._precision])
+            if inside < count:
+                yield Skipped(OUTSIDE_TIME_RANGE, count - inside)
+                count, parsed = inside, None
+        if count:
+            parsed = parse_body(body, self._precision) if parsed is None else parsed
+            yield from self._check_times(parsed)
+            position, file = json.dumps(astuple(place)), str(self._path)
+            yield Points(
+                database, policy, body, count, position, self._precision, share, file, first_line, parsed=parsed
+            )
+
+    def _check_times(self, parsed: Sequence[Columns]) -> Iterator[Note]:
+        """Warn once if the timestamps suggest that the file has a different precision."""
+        found = None if self._has_warned else implausible_time(times_of(parsed), self._options.now_ns)
+        if found is None:
+            return
+        self._has_warned = True
+        time_ns, description = found
+        unit = modern_unit(time_ns // PRECISION_NS[self._precision])
+        advice = f"use -precision {unit}" if unit else "specify their unit with -precision"
+        yield Note(f"{self._path}: warning: {description}. If the timestamps are not in {self._precision}, {advice}.")
 
 
 def _is_point(text: bytes) -> bool:

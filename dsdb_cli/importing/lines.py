@@ -3,8 +3,15 @@ r"""Divides line protocol into lines, as a server does: a newline inside a text 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
+
+import numpy as np
+
+from dsdbd.errors import DSDBError
+from dsdbd.model.columns import Int64s, Points
+from dsdbd.model.line_protocol.parser import parse_lines
+from dsdbd.model.samples import Samples
 
 MAX_LINE_BYTES = 1 << 20
 """The longest line a server takes."""
@@ -13,7 +20,6 @@ _KEY = rb"[^\\\n ]*+(?:\\[\s\S][^\\\n ]*+)*+"
 _FIELDS = rb'(?:[^\\\n=]++|=(?!")|="(?:[^"\\]++|\\[\s\S])*+"|\\[\s\S])*+'
 _LINE = re.compile(rb"[ \t\0]*+(?:#[^\n]*+|" + _KEY + _FIELDS + rb")\n")
 _TIMED = re.compile(rb" -?[0-9]++ *+\r?\Z")
-_TIMED_END = re.compile(rb"[^ \t] -?[0-9]++ *+\r?\n")
 
 
 class Line(NamedTuple):
@@ -25,10 +31,21 @@ class Line(NamedTuple):
     newlines: int
 
 
-def is_plain(block: bytes) -> bool:
-    """Whether a block of whole lines is nothing but points with times, each ended by the next newline."""
-    marks = (b'"', b"#", b"\\\n")
-    return not any(mark in block for mark in marks) and len(_TIMED_END.findall(block)) == block.count(b"\n")
+def parse_plain(block: bytes, precision: str) -> Sequence[Points] | None:
+    """Return the points of a block in which every line is one valid point with a timestamp; otherwise return None."""
+    try:
+        # A timestamp that really is 0 only makes the caller take the slower path.
+        parsed = parse_lines(block, precision=precision, default_time_ns=0)
+    except DSDBError:
+        return None
+    return parsed.points if parsed.rows == block.count(b"\n") and times_of(parsed.points).all() else None
+
+
+def times_of(points: Sequence[Points]) -> Int64s:
+    """Return the timestamps of parsed points."""
+    if type(points) is Samples:
+        return points.time_ns
+    return np.concatenate([np.empty(0, np.int64), *(table.time_ns for table in points)])
 
 
 def complete_lines(text: bytes) -> tuple[bytes, bytes]:
@@ -78,3 +95,15 @@ def within(body: bytes, since_ns: int, to_ns: int, unit_ns: int) -> tuple[bytes,
         else:
             parts.append(b"\n" * line.newlines)
     return b"".join(parts), count
+
+
+def parse_body(body: bytes, precision: str) -> Sequence[Points]:
+    """Return the valid lines of a body as columns. A body with too many different fields is parsed in halves."""
+    try:
+        return parse_lines(body, precision=precision, default_time_ns=0).points
+    except DSDBError:
+        starts = [line.start for line in each_line(body)]
+        if len(starts) < 2:
+            return ()
+        middle = starts[len(starts) // 2]
+        return [one for half in (body[:middle], body[middle:]) for one in parse_body(half, precision)]

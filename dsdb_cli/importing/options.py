@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import time
 from dataclasses import dataclass, field
 
 from dsdb_cli.errors import UsageError
@@ -23,7 +24,7 @@ class SourceOptions:
     leave out what it says of others. ``since_ns`` and ``to_ns`` are the first and the last time that is read.
     ``precision`` is the unit of times that are numbers; empty: the source decides. ``measurement``, ``tags`` and
     ``table`` are for tables. ``credentials`` are those of a server that is read; ``unsafe_ssl``: its certificate is not
-    verified.
+    verified. ``now_ns`` is the timestamp of points that have none.
     """
 
     database: str = ""
@@ -37,6 +38,7 @@ class SourceOptions:
     table: TableOptions = field(default_factory=TableOptions)
     credentials: Credentials = field(default=Credentials(), repr=False)
     unsafe_ssl: bool = False
+    now_ns: int = field(default_factory=time.time_ns, compare=False)
 
     @property
     def all_times(self) -> bool:

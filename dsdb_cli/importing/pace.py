@@ -42,6 +42,7 @@ def _parts(points: Points, size: int) -> Iterator[Points]:
     """Parts of ``size`` points. Only the last one has the position behind the batch."""
     start = count = newlines = 0
     first_line = points.line
+    points = replace(points, parsed=None)
     for line in each_line(points.body):
         is_point = bool(line.text) and not line.text.startswith(b"#")
         if is_point and count == size:

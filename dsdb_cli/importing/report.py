@@ -24,6 +24,7 @@ class Report:
         self._is_terminal = out.isatty()
         self._started_s = self._shown_s = time.monotonic()
         self._named = 0
+        self._has_type_conflict = False
         self._unnamed: Counter[str] = Counter()
         self._has_progress_line = False
 
@@ -36,9 +37,11 @@ class Report:
 
     def mistake(self, place: str, cause: str, text: str = "", count: int = 1) -> None:
         """Name what was left out, or count it."""
-        if self._named < MAX_NAMED and count == 1:
+        self._has_type_conflict |= cause.startswith("field type conflict")
+        if self._named < MAX_NAMED:
             self._named += 1
-            self.say(f"{place}: {cause}" + (f": {_shortened(text)}" if text else ""))
+            detail = f": {_shortened(text)}" if text else f" ({count:,} rows)" if count > 1 else ""
+            self.say(f"{place}: {cause}{detail}")
         else:
             self._unnamed[cause] += count
 
@@ -58,8 +61,13 @@ class Report:
     def finish(self) -> None:
         """Say what was only counted."""
         for cause, count in self._unnamed.most_common():
-            self.say(f"{count:,} more left out: {cause}")
+            self.say(f"{count:,} more rejected: {cause}")
         self._unnamed.clear()
+        if self._has_type_conflict:
+            self.say(
+                "A field has one type in each shard group. Import the rejected points into another measurement, or, "
+                "for a table, select the stored type with -types, as in -types level=float."
+            )
 
 
 def progress_text(stored: int, share: float, share_at_start: float, elapsed_s: float) -> str:

@@ -9,7 +9,8 @@ from __future__ import annotations
 import hashlib
 import json
 import time
-from dataclasses import asdict, dataclass
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 SAVE_INTERVAL_S = 1.0
@@ -17,11 +18,30 @@ SAVE_INTERVAL_S = 1.0
 
 @dataclass(slots=True)
 class Progress:
-    """What is done: the source's ``position``, points ``stored``, and input ``left_out``."""
+    """How far an import is.
+
+    Attributes:
+        position: Where the source continues.
+        started_ns: When the first run started, which is the timestamp of points that have none.
+        accepted: The number of rows that the cluster acknowledged.
+        rejected: The number of rows that the source or the cluster rejected.
+        rejected_points: How many of the rejected rows were well-formed points.
+        errors: The number of errors that are not about rows, such as failed statements.
+        skipped: The number of skipped rows for each reason.
+
+    """
 
     position: str = ""
-    stored: int = 0
-    left_out: int = 0
+    started_ns: int = field(default_factory=time.time_ns)
+    accepted: int = 0
+    rejected: int = 0
+    rejected_points: int = 0
+    errors: int = 0
+    skipped: Mapping[str, int] = field(default_factory=dict)
+
+    def skip(self, reason: str, rows: int) -> None:
+        """Count skipped rows. Copies of this object are not affected."""
+        self.skipped = {**self.skipped, reason: self.skipped.get(reason, 0) + rows}
 
 
 class SavedPosition:
@@ -33,7 +53,7 @@ class SavedPosition:
         self._saved_s = 0.0
 
     def load(self) -> Progress:
-        """The progress of an earlier run that broke off, else that of a beginning."""
+        """Return the progress of an interrupted run, or no progress if there is no readable file."""
         try:
             document = json.loads(self.path.read_text(encoding="utf-8"))
             return Progress(**document["progress"])

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
 from dsdb_cli.errors import ShellError
+from dsdb_cli.importing.lines import parse_body
+from dsdbd.model.columns import Points as Columns
 from dsdbd.model.field_type import FieldType
 
 
@@ -30,6 +32,7 @@ class Points:
     body begins, if each line of the body is one of the file; else ``line`` is 0. ``ordered``: a later batch may hold
     the same series and time again, and has to win; without it several batches are written at the same time.
     ``read_again``: the points of this batch and earlier ones that are read once more behind ``position``.
+    ``parsed`` is the body as columns, if the source already has them.
     """
 
     database: str
@@ -43,6 +46,11 @@ class Points:
     line: int = 0
     ordered: bool = True
     read_again: int = 0
+    parsed: Sequence[Columns] | None = field(default=None, compare=False, repr=False)
+
+    def columns(self) -> Sequence[Columns]:
+        """Return the valid lines of the body as columns."""
+        return parse_body(self.body, self.precision) if self.parsed is None else self.parsed
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,13 +62,30 @@ class Note:
 
 @dataclass(frozen=True, slots=True)
 class Mistake:
-    """Input that is left out, with its place, such as ``house.csv:17``, and the cause in one sentence."""
+    """Input that is rejected, with its location, such as ``house.csv:17``, and the cause in one sentence.
+
+    ``rows`` is the number of rows that are rejected; it is 0 if that is unknown or the error is not about rows.
+    ``text`` is the input.
+    """
 
     place: str
     cause: str
+    rows: int = 0
+    text: str = ""
 
 
-Item = Definition | Points | Note | Mistake
+@dataclass(frozen=True, slots=True)
+class Skipped:
+    """Rows that do not become points, although they are not errors. ``reason`` follows the number in the report."""
+
+    reason: str
+    rows: int
+
+
+WITHOUT_VALUES = "without values"
+OUTSIDE_TIME_RANGE = "outside the time range"
+NOT_SELECTED = "in other databases or retention policies"
+Item = Definition | Points | Note | Mistake | Skipped
 
 
 class Source(Protocol):
@@ -117,4 +142,4 @@ class NoDatabase(SourceError):
     """Neither the command line nor the file says which database gets the points."""
 
     def __init__(self, path: Path) -> None:
-        super().__init__(f"{path} names no database: -database says which one gets the points.")
+        super().__init__(f"{path} does not name a database. Specify the target database with -database.")

@@ -16,7 +16,7 @@ from dsdb_cli.importing.exports.exported_file import Batch, ExportedFile, NotAsE
 from dsdb_cli.importing.exports.manifest import POLICY_OPTIONS, ExportedPolicy, create_statement
 from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.source import Definition, Item, Mistake, Note, Points, SourceError
+from dsdb_cli.importing.source import OUTSIDE_TIME_RANGE, Definition, Item, Mistake, Note, Points, Skipped, SourceError
 from dsdb_cli.output.table_points import ExactLines, exact_lines
 from dsdb_cli.shell.command_parser import quote_identifier
 
@@ -127,20 +127,26 @@ class ExportSource:
             self._points_read += len(batch[0]) // passes
             if (self._step, number) <= self._start:
                 continue
-            lines = self._lines(file, measurement, self._selected(batch, policy, shard_duration_ns))
+            selected, outside = self._selected(batch, policy, shard_duration_ns)
+            if outside:
+                yield Skipped(OUTSIDE_TIME_RANGE, outside)
+            lines = self._lines(file, measurement, selected)
             for cause, count in lines.skipped.items():
-                yield from [Mistake(str(file.path), cause)] * count
+                yield Mistake(str(file.path), cause, count)
             if lines.points:
                 share = self._points_read / self._total_points
                 yield Points(database, policy_name, lines.body, lines.points, f"{self._step} {number}", read=share)
 
-    def _selected(self, batch: Batch, policy: ExportedPolicy, shard_duration_ns: int) -> Batch:
+    def _selected(self, batch: Batch, policy: ExportedPolicy, shard_duration_ns: int) -> tuple[Batch, int]:
+        """Return the rows of this step that are in the time range, and the number of rows that are outside it."""
         times, arrays = batch
-        wanted = (times >= self._options.since_ns) & (times <= self._options.to_ns)
+        in_step = np.ones(len(times), np.bool_)
         if shard_duration_ns:
             periods = np.searchsorted([period.start_ns for period in policy.periods[1:]], times, side="right")
-            wanted &= np.array([period.shard_duration_ns == shard_duration_ns for period in policy.periods])[periods]
-        return batch if wanted.all() else (times[wanted], [array.filter(pa.array(wanted)) for array in arrays])
+            in_step = np.array([period.shard_duration_ns == shard_duration_ns for period in policy.periods])[periods]
+        wanted = in_step & (times >= self._options.since_ns) & (times <= self._options.to_ns)
+        selected = batch if wanted.all() else (times[wanted], [array.filter(pa.array(wanted)) for array in arrays])
+        return selected, int(in_step.sum() - wanted.sum())
 
     def _lines(self, file: ExportedFile, measurement: str, batch: Batch) -> ExactLines:
         times, arrays = batch

@@ -1,6 +1,6 @@
-"""Tables as sources of an import: CSV as people, spreadsheets and InfluxDB write it, and Parquet.
+"""Imports tables: CSV as people, spreadsheets and InfluxDB write it (``csv``), and Parquet.
 
-A CSV file is read twice: first to learn what each whole column holds (``csv_layout`` for separators and the header,
-``time_texts`` and ``value_texts`` for the cells), then to make points. What can be read in two ways is refused with the
-option that decides it; everything that was chosen is told before the first point is written.
+Each reader is a ``rows.Table``. ``table_source`` reads the whole table before it writes the first point, to resolve
+local times (``times``) and to find rows that would overwrite each other (``overwrites``). Input that can be read in two
+ways is rejected with the flag that resolves it, and every guess is reported.
 """

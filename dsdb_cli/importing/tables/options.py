@@ -1,4 +1,4 @@
-"""What the command line says about tables."""
+"""The command-line options for tables."""
 
 from __future__ import annotations
 
@@ -8,17 +8,33 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class TableOptions:
-    """How to read a table where it does not show it itself.
+    """Overrides for what is detected in a table. An empty value means that the option was not given.
 
-    ``time``: the column with the times. ``zone``: the time zone of times without one. ``dates``: ``day-first`` or
-    ``month-first``. ``decimal``: the sign before a fraction, ``.`` or ``,``. ``types``: types of fields by column.
-    ``keeps_last``: rows may replace earlier ones of the same time.
+    Attributes:
+        time: The column with the times, or several columns separated by commas.
+        zone: The time zone or UTC offset of times that have none.
+        dates: ``day-first``, ``month-first`` or ``year-first``.
+        decimal: The decimal separator, ``.`` or ``,``.
+        types: The field type of each column.
+        encoding: The encoding of a file that is not Unicode.
+        keeps_last: Whether rows may overwrite earlier rows with the same time and tags.
+        header: The line number of the header, or 0 if the file has no header.
+        names: The column names of a file that has no header.
+        delimiter: The column delimiter. A space stands for any run of spaces and tabs.
+        time_format: A format for ``strptime``, or ``excel``.
+        missing: Additional cell contents that mean "no value".
+
     """
 
     time: str = ""
-    zone: str = "UTC"
+    zone: str = ""
     dates: str = ""
     decimal: str = ""
     types: Mapping[str, str] = field(default_factory=dict)
     encoding: str = ""
     keeps_last: bool = False
+    header: int | None = None
+    names: tuple[str, ...] = ()
+    delimiter: str = ""
+    time_format: str = ""
+    missing: tuple[str, ...] = ()

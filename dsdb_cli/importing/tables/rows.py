@@ -1,90 +1,111 @@
-"""Makes points of the columns of a table, for all kinds of tables."""
+"""The rows that all table readers produce."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
-from typing import Any
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Protocol
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.source import SourceError
-from dsdb_cli.output.table_points import lines_of, points_of
-from dsdbd.model.columns import Int64s
+from dsdb_cli.importing.reconciling.point_keys import Keys, hashes, point_keys
+from dsdb_cli.importing.report import MAX_NAMED
+from dsdb_cli.importing.source import Mistake, Skipped
+from dsdb_cli.output.table_points import points_of
+from dsdbd.model.columns import Bools, Int64s, Points
 
 
 @dataclass(frozen=True, slots=True)
 class Rows:
-    """Some rows of a table for one measurement; every array has a value for each row."""
+    """Rows of one measurement. Every array has one element for each row.
+
+    Attributes:
+        measurement: The name of the measurement.
+        tags: Arrow string arrays.
+        times: Nanoseconds since 1970.
+        fields: Arrow arrays of a field type; a missing value is null.
+        is_local: Which times have no time zone, and are wall-clock times instead of UTC.
+        prefix: The text before a line or row number in a message, such as ``house.csv:``.
+        numbers: The line or row numbers.
+        share: The part of the input, from 0 to 1, that has been read.
+
+    """
 
     measurement: str
     tags: Mapping[str, Any]
     times: Int64s
     fields: Mapping[str, Any]
+    is_local: Bools
+    prefix: str
+    numbers: Int64s
+    share: float = 0.0
 
-    def filter(self, chosen: Any) -> Rows:
-        """The rows where ``chosen`` is true."""
-        if bool(chosen.all()):
+    def __len__(self) -> int:
+        return len(self.times)
+
+    def filter(self, chosen: Bools) -> Rows:
+        """Return the rows for which ``chosen`` is true."""
+        if chosen.all():
             return self
         mask = pa.array(chosen)
-        tags = {key: values.filter(mask) for key, values in self.tags.items()}
-        fields = {key: values.filter(mask) for key, values in self.fields.items()}
-        return Rows(self.measurement, tags, self.times[chosen], fields)
+        return replace(
+            self,
+            tags={key: values.filter(mask) for key, values in self.tags.items()},
+            times=self.times[chosen],
+            fields={key: values.filter(mask) for key, values in self.fields.items()},
+            is_local=self.is_local[chosen],
+            numbers=self.numbers[chosen],
+        )
 
-    def by_name(self, names: Any) -> list[Rows]:
-        """The rows by the measurement that ``names`` has for each of them."""
-        return [
-            Rows(name, self.tags, self.times, self.fields).filter(np.asarray(pc.equal(names, name)))
-            for name in pc.unique(names).to_pylist()
-        ]
+    def have_values(self) -> Bools:
+        """Return which rows have at least one field."""
+        found = np.zeros(len(self), np.bool_)
+        for values in self.fields.values():
+            found |= np.asarray(pc.is_valid(values)) if values.null_count else True
+        return found
 
-    def lines(self, options: SourceOptions) -> tuple[bytes, int]:
-        """Line protocol of the rows in the range of time that was asked for, and the number of points."""
-        rows = self
-        if not options.all_times:
-            rows = self.filter((self.times >= options.since_ns) & (self.times <= options.to_ns))
-        return lines_of(points_of(rows.measurement, rows.tags, rows.times, rows.fields))
+    def points(self) -> Points:
+        """Return the rows as points."""
+        points = points_of(self.measurement, self.tags, self.times, self.fields)
+        return Points(self.measurement, points.series, points.series_index, points.time_ns, points.fields)
 
-    def refuse_to_lose(self, place: str) -> None:
-        """Raise SourceError where rows would replace each other, and a column of texts could tell them apart."""
-        texts = [key for key, values in self.fields.items() if pa.types.is_string(values.type)]
-        if self.tags or not texts or len(np.unique(self.times)) == len(self.times):
-            return
-        columns = {"time": pa.array(self.times), **{f"_{key}": self.fields[key] for key in texts}}
-        rows = pa.table(columns)
-        for key in texts:
-            if rows.group_by(["time", f"_{key}"]).aggregate([([], "count_all")]).num_rows == len(rows):
-                raise SourceError(
-                    f"{place} has several rows of the same time, which would replace each other: "
-                    f"give -tags {key}, or -tags '' to keep the last row of each time."
-                )
+    def keys(self) -> Keys:
+        """Return the key of each row's series and time."""
+        points = points_of(self.measurement, self.tags, self.times, {})
+        return point_keys((), points.series, points.series_index, self.times)
 
-
-def unpacked_tags(texts: Any) -> dict[str, Any]:
-    r"""Tags that stand in one column as ``host=a,region=eu\ west``: a column for each key."""
-    encoded = texts.dictionary_encode()
-    distinct = [dict(_pairs(text)) for text in encoded.dictionary.to_pylist()]
-    keys = sorted({key for tags in distinct for key in tags})
-    return {key: pa.array([tags.get(key) for tags in distinct], pa.string()).take(encoded.indices) for key in keys}
+    def series(self) -> Keys:
+        """Return the key of each row's series."""
+        points = points_of(self.measurement, self.tags, self.times, {})
+        return hashes(points.series)[points.series_index]
 
 
-def _pairs(text: str) -> list[tuple[str, str]]:
-    """Keys and values, with the escapes of line protocol."""
-    pairs, key, part = [], "", ""
-    letters = iter(f"{text},")
-    for letter in letters:
-        if letter == "\\":
-            following = next(letters)
-            part += following if following in ",= " else letter + following
-        elif letter == "=" and not key:
-            key, part = part, ""
-        elif letter == ",":
-            if key:
-                pairs.append((key, part))
-            key, part = "", ""
-        else:
-            part += letter
-    return pairs
+class Table(Protocol):
+    """A table whose columns are known."""
+
+    zone: str
+    """The time zone of local times, or an empty string for UTC."""
+    tags: Sequence[str]
+    """The columns that are tags, as -tags would list them."""
+
+    def notes(self) -> Iterator[str]:
+        """Describe the layout, the columns and every guess."""
+        ...
+
+    def can_be_tag(self, field: str) -> bool:
+        """Return whether -tags accepts the name of a field."""
+        ...
+
+    def rows(self, *, with_fields: bool) -> Iterator[Rows | Mistake | Skipped]:
+        """Read the whole table, in the same order each time. Without ``with_fields``, the fields may be omitted."""
+        ...
+
+
+def rejected_rows(prefix: str, numbers: Int64s, cause: str, cells: Any = None) -> Iterator[Mistake]:
+    """Reject rows for one cause. The first rows are listed with their ``cells``, and the remaining rows are counted."""
+    for index, number in enumerate(numbers[:MAX_NAMED].tolist()):
+        yield Mistake(f"{prefix}{number}", cause, 1, "" if cells is None else str(cells[index].as_py() or ""))
+    if len(numbers) > MAX_NAMED:
+        yield Mistake(f"{prefix}{numbers[MAX_NAMED]}", cause, len(numbers) - MAX_NAMED)

@@ -32,6 +32,7 @@ def test_durations_as_go_prints_them(duration_ns: int, text: str) -> None:
 
 
 DATED = r"\d{4}/\d\d/\d\d \d\d:\d\d:\d\d "
+WARNING = f"{DATED}.*: warning: the time .* is in January 1970.*\n"
 
 
 @pytest.mark.slow
@@ -46,7 +47,7 @@ def test_an_import(influxd: Any, dsdb: Any, database: str, tmp_path: Path, compr
     done = dsdb("-port", influxd.port, "-import", "-path", path, "-precision=s", *flags)
     assert (done.stdout, done.returncode) == ("", 1)
     assert re.fullmatch(
-        f"{DATED}error: error parsing query: found NONSENSE.*\n"
+        f"{DATED}error: error parsing query: found NONSENSE.*\n{WARNING}"
         f"{DATED}Processed [0-9]+ lines\\.  Time elapsed: [0-9.ms]+s\\.  Points per second \\(PPS\\): [0-9]+\n"
         f"{DATED}Processed 1 commands\n{DATED}Processed 105000 inserts\n{DATED}Failed 0 inserts\n",
         done.stderr,
@@ -64,7 +65,7 @@ def test_refused_lines_are_printed(influxd: Any, dsdb: Any, database: str, tmp_p
     done = dsdb("-port", influxd.port, "-import", "-path", path)
     assert (done.stdout, done.returncode) == ("m v=2 2\nm v=3 3\n", 1)
     assert re.fullmatch(
-        f'{DATED}error writing batch: {{"error":"database not found: .*\n'
+        f'{WARNING}{DATED}error writing batch: {{"error":"database not found: .*\n'
         f"{DATED}Processed 0 commands\n{DATED}Processed 1 inserts\n{DATED}Failed 2 inserts\n"
         f"{DATED}2 points were not inserted\n",
         done.stderr,
@@ -80,7 +81,7 @@ def test_only_the_bad_lines_of_a_batch_are_refused(influxd: Any, dsdb: Any, data
     done = dsdb("-port", influxd.port, "-import", "-path", path, "-database", database)
     assert (done.stdout, done.returncode) == (f"{lines[7]}\n{lines[30]}\n", 1)
     assert re.fullmatch(
-        f"{DATED}error writing {path}:10: invalid boolean\n{DATED}error writing {path}:33: invalid boolean\n"
+        f"{WARNING}{DATED}error writing {path}:10: invalid boolean\n{DATED}error writing {path}:33: invalid boolean\n"
         f"{DATED}Processed 0 commands\n{DATED}Processed 48 inserts\n{DATED}Failed 2 inserts\n"
         f"{DATED}2 points were not inserted\n",
         done.stderr,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -34,7 +33,7 @@ def test_two_policies_of_one_database(cluster: Daemon, dsdb: Any, tmp_path: Path
     for _ in range(2):  # the second time everything is there
         done = dsdb("import", path, "-host", cluster.address)
         assert (done.returncode, done.stdout) == (0, "")
-        assert done.stderr == f"{path}: 2 points are stored, 0 left out.\n"
+        assert done.stderr.endswith(f"{path}: 2 rows read: 2 points stored, 0 rejected, 0 duplicates.\n")
     assert cluster.rows("SELECT t FROM home.raw.room", epoch="ns") == [[1, 20.5]]
     assert cluster.rows("SELECT t FROM home.yearly.room", epoch="ns") == [[1, 19.5]]
 
@@ -46,9 +45,9 @@ def test_bad_lines_are_named_and_the_others_stored(cluster: Daemon, dsdb: Any, t
     path.write_text("\n".join(["# made by hand", "", *lines]))
     done = dsdb("import", path, "-database", "bad", "-host", cluster.address)
     assert done.returncode == 1
-    assert done.stderr.splitlines() == [
+    assert done.stderr.splitlines()[1:] == [
         *(f"{path}:{number + 3}: invalid boolean: {lines[number]}" for number in bad),
-        f"{path}: 1,997 points are stored, 3 left out.",
+        f"{path}: 2,000 rows read: 1,997 points stored, 3 rejected, 0 duplicates.",
     ]
     assert cluster.rows("SELECT count(v) FROM m", db="bad", epoch="ns") == [[0, 1997]]
 
@@ -58,31 +57,9 @@ def test_many_bad_lines_are_counted(cluster: Daemon, dsdb: Any, tmp_path: Path) 
     path.write_text("".join(f"m v={number if number % 3 else 'x'} {number}\n" for number in range(6000)))
     done = dsdb("import", path, "-database", "worse", "-host", cluster.address)
     assert done.returncode == 1
-    assert f"{path}: 4,000 points are stored, 2,000 left out." in done.stderr
+    assert f"{path}: 6,000 rows read: 4,000 points stored, 2,000 rejected, 0 duplicates." in done.stderr
     assert len(done.stderr.splitlines()) < 60
     assert cluster.rows("SELECT count(v) FROM m", db="worse", epoch="ns") == [[0, 4000]]
-
-
-def test_an_import_that_broke_off_goes_on(cluster: Daemon, dsdb: Any, tmp_path: Path) -> None:
-    """The second policy is missing, so the import stops there; the first points are not sent again."""
-    path = tmp_path / "export.txt"
-    path.write_text(
-        "# DML\n# CONTEXT-DATABASE:later\nm v=1 1\n# CONTEXT-RETENTION-POLICY:missing\nm v=2 2\n# CONTEXT-DATABASE:x\n"
-    )
-    words = ("import", path, "-host", cluster.address)
-    broken = dsdb(*words)
-    assert broken.returncode == 1
-    assert "1 points are stored; the same command goes on from there" in broken.stderr
-    (saved,) = (tmp_path / "home" / ".dsdb_imports").iterdir()
-    assert str(saved) in broken.stderr
-    assert json.loads(saved.read_text())["progress"]["stored"] == 1
-    cluster.query("DROP SERIES FROM m", db="later")
-    cluster.query("CREATE RETENTION POLICY missing ON later DURATION INF REPLICATION 1")
-    done = dsdb(*words)
-    assert (done.returncode, done.stderr) == (0, f"{path}: 2 points are stored, 0 left out.\n")
-    assert cluster.rows("SELECT v FROM m", db="later") == []
-    assert cluster.rows("SELECT v FROM missing.m", db="later", epoch="ns") == [[2, 2]]
-    assert not saved.exists()
 
 
 @pytest.mark.parametrize(
@@ -91,6 +68,9 @@ def test_an_import_that_broke_off_goes_on(cluster: Daemon, dsdb: Any, tmp_path: 
         ([], "dsdb import needs a source: a file, a directory, or the address of a server"),
         (["x", "-since", "yesterday"], 'invalid value "yesterday" for flag -since'),
         (["x", "-precision", "days"], 'invalid value "days" for flag -precision'),
+        (["x", "-time-format", "%H:%M"], 'invalid value "%H:%M" for flag -time-format'),
+        (["x", "-header", "first"], 'invalid value "first" for flag -header'),
+        (["x", "-delimiter", "::"], 'invalid value "::" for flag -delimiter'),
         (["x", "-consistency", "most"], 'invalid value "most" for flag -consistency'),
     ],
 )

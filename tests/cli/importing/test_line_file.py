@@ -9,7 +9,7 @@ import pytest
 from dsdb_cli.importing import text_input
 from dsdb_cli.importing.kinds import open_source
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.source import Definition, Mistake, Points, SourceError
+from dsdb_cli.importing.source import NOT_SELECTED, Definition, Mistake, Points, SourceError
 
 EXPORT = """\
 # INFLUXDB EXPORT: 1677-09-21T00:12:43Z - 2262-04-11T23:47:16Z
@@ -105,7 +105,8 @@ def test_only_the_chosen_database_is_made(tmp_path: Path) -> None:
     path.write_text(EXPORT.replace("# DML", 'CREATE DATABASE "work"\n# DML'))
     items = list(open_source(str(path), SourceOptions(database="work")).read())
     assert [item for item in items if isinstance(item, Definition)] == [Definition('CREATE DATABASE "work"')]
-    (mistake,) = open_source(str(path), SourceOptions(database="garden")).read()
+    *skipped, mistake = open_source(str(path), SourceOptions(database="garden")).read()
+    assert {item.reason for item in skipped} == {NOT_SELECTED}
     assert mistake == Mistake(str(path), "it has nothing of garden, only of home.autogen, work.autogen")
 
 

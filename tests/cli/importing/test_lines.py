@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from dsdb_cli.importing.lines import complete_lines, each_line, is_plain, with_times, within
+from dsdb_cli.importing.lines import complete_lines, each_line, parse_plain, with_times, within
 from dsdbd.model.line_protocol.line_reader import numbered_lines
 from tests.helpers.examples import examples
 
@@ -47,7 +47,9 @@ def test_nothing_is_lost_between_pieces(pieces: list[str], cut: int) -> None:
     assert whole + rest == text[:cut]
     lines = list(each_line(whole))
     assert b"".join(whole[line.start : line.end] for line in lines) == whole
-    assert not is_plain(whole) or all(line.newlines == 1 and line.text for line in lines)
+    if parse_plain(whole, "ns") is not None:
+        assert all(line.newlines == 1 and line.text for line in lines)
+        assert with_times(whole, b"7") == whole
 
 
 @pytest.mark.parametrize(

@@ -63,7 +63,7 @@ def test_everything_arrives(old: tuple[Influxd, Path], kind: str, dsdb: Any, clu
         "import", f"http://{server.address}" if kind == "server" else directory / kind, "-host", cluster.address
     )
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "72 points are stored" in done.stderr
+    assert "72 points written" in done.stderr
 
     def stored(statement: str, database: str) -> Any:
         return cluster.query(statement, db=database, epoch="ns")["results"][0]["series"]
@@ -112,7 +112,7 @@ def test_servers_that_limit_the_points_of_a_query(dsdb: Any, cluster: Daemon, tm
         limited.write("\n".join(lines), db="limited")
         done = dsdb("import", f"http://{limited.address}", "-host", cluster.address)
         assert done.returncode == 0, done.stdout + done.stderr
-        assert "200 points are stored" in done.stderr
+        assert "200 points written" in done.stderr
         assert cluster.rows("SELECT count(a), sum(b) FROM limited..m0", epoch="ns") == [[0, 100, 9900]]
         limited.query("DROP DATABASE limited")
         back = dsdb("import", f"http://{cluster.address}", "-database", "limited", "-host", limited.address)

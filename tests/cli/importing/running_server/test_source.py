@@ -128,7 +128,7 @@ def test_a_whole_server(own_influxd: Influxd, dsdb: Any, cluster: Daemon) -> Non
     assert f"Set new passwords, as with SET PASSWORD FOR \"{database}\" = '…'" in done.stderr
     assert re.search(rf"{database}\.ever\.m +15,000 +15,000 +24995000 +24995000\n", done.stdout)
     assert re.search(rf"{database}\.year\.forecast +3 +3 +3 +3\n", done.stdout)
-    assert re.search(r"5,008 points are stored, 0 left out", done.stderr)
+    assert re.search(r"5,008 points written, 0 rejected. The source and the cluster have the same values", done.stderr)
 
     policies = cluster.rows(f"SHOW RETENTION POLICIES ON {database}")
     assert [[name, duration, shards, default] for name, duration, shards, _, default in sorted(policies)] == [
@@ -164,7 +164,7 @@ def test_an_interrupted_import_goes_on(
     slow.send_signal(signal.SIGINT)
     said = slow.communicate(timeout=30)[1]
     assert slow.returncode == 130
-    assert f"Interrupted.\n{address}: " in said and "the same command goes on from there" in said
+    assert f"Interrupted.\n{address}: " in said and "run the same command to resume" in said
     done = subprocess.run(
         [*command, cluster.address], env=shell_environment, capture_output=True, text=True, timeout=60, check=False
     )
@@ -212,7 +212,7 @@ def test_a_connection_that_breaks(influxd: Influxd, database: str, dsdb: Any, cl
     assert proxy.cuts == 0
     assert done.returncode == 0, done.stderr
     assert "broke in the middle of an answer" in done.stderr and "The import goes on in a moment." in done.stderr
-    assert "50,000 points are stored, 0 left out." in done.stderr
+    assert "50,000 points written, 0 rejected." in done.stderr
     assert re.search(rf"{database}\.autogen\.m +50,000 +50,000 ", done.stdout)
 
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING
 
 from dsdb_cli.commands.import_options import parse_import
 from dsdb_cli.importing.kinds import open_source
 from dsdb_cli.importing.source import Mistake, Note, Points
+from dsdbd.model.timestamps import format_rfc3339nano
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -21,7 +23,15 @@ def read(path: Path, *flags: str) -> tuple[list[str], list[str], str]:
             assert item.body.count(b"\n") >= item.count
             lines += item.body.decode().splitlines()
         elif isinstance(item, Mistake):
-            mistakes.append(f"{item.place.rpartition(':')[2]}: {item.cause}")
+            mistakes.append(f"{item.place.rpartition(':')[2]}: {item.cause}" + (f": {item.text}" if item.text else ""))
         elif isinstance(item, Note):
             notes.append(item.text)
     return lines, mistakes, "\n".join(notes)
+
+
+def read_text(directory: Path, text: str, *flags: str) -> tuple[list[str], list[str], str]:
+    """Read a text as the file t.csv. The lines end with RFC 3339 times."""
+    path = directory / "t.csv"
+    path.write_text(text)
+    lines, mistakes, notes = read(path, *flags)
+    return [re.sub(r"-?\d+$", lambda time: format_rfc3339nano(int(time[0])), line) for line in lines], mistakes, notes

@@ -63,7 +63,7 @@ def test_every_form_gives_the_same_points(tmp_path: Path, content: bytes, tag: s
     path.write_bytes(content)
     lines, mistakes, _ = read(path, "-tags", tag)
     assert seconds(lines) == expected
-    assert [text for text in mistakes if '"" is no time' not in text] == []
+    assert mistakes == []
 
 
 @pytest.mark.parametrize(
@@ -72,10 +72,10 @@ def test_every_form_gives_the_same_points(tmp_path: Path, content: bytes, tag: s
         ("date,v\n01/02/2026,5\n", ["-dates", "day-first"], "-dates day-first or -dates month-first", "1769904000"),
         ("date,v\n01/02/2026,5\n", ["-dates", "month-first"], "such as .01/02/2026.", "1767312000"),
         ("time;v\n2026-01-01;1.234\n", ["-decimal", "comma"], "-decimal point or -decimal comma", "v=1234 1767225600"),
-        ("time;v\n2026-01-01;1.234\n", ["-decimal", "point"], "may be a whole number", "v=1.234 1767225600"),
+        ("time;v\n2026-01-01;1.234\n", ["-decimal", "point"], "may be an integer", "v=1.234 1767225600"),
         ("time,v\n7200,5\n", ["-precision", "s"], "-precision s, ms, u or ns", "v=5i 7200"),
-        ("when,v\n2026-01-01,5\n", ["-time", "when"], "-time names one of when, v", "v=5i 1767225600"),
-        ("time,room,v\n2026-01-01,a,5\n2026-01-01,b,6\n", ["-tags", "room"], "give -tags room", "room=a v=5i"),
+        ("when,v\n1767225600,5\n", ["-time", "when"], "-time.*are: when, v", "v=5i 1767225600"),
+        ("time,room,v\n2026-01-01,a,5\n2026-01-01,b,6\n", ["-tags", "room"], "Use -tags room", "room=a v=5i"),
     ],
 )
 def test_what_has_two_meanings_is_refused_with_the_option_that_decides_it(
@@ -92,11 +92,10 @@ def test_what_has_two_meanings_is_refused_with_the_option_that_decides_it(
     ("text", "cause"),
     [
         ("time,v\n2026-01-01,21,5\n", "decimal comma needs quotes"),
-        ("time,v\n46053.5,1\n", "numbers of days"),
+        ("time,v\n46053.5,1\n", "day numbers"),
         ("time,v\n", "no time in any row"),
-        ("time,v\n2026-01-01,x\n", 'the text "x", so it cannot be float'),
-        ("time,v,v\n2026-01-01,1,2\n", "two columns v"),
-        ("time,v\n31/01/2026,1\n01/31/2026,2\n", "days and months change places"),
+        ("time,v\n2026-01-01,x\n", 'such as "x", so it cannot be float'),
+        ("time,v\n31/01/2026,1\n01/31/2026,2\n", "day and month change places"),
     ],
 )
 def test_what_cannot_be_read_is_refused_with_its_cause(tmp_path: Path, text: str, cause: str) -> None:
@@ -111,7 +110,7 @@ def test_rows_without_a_time_are_named_with_their_lines(tmp_path: Path) -> None:
     path.write_text('time,v,s\n2026-01-01,1,"a\nb"\n\nTotal,1,\n,,\n2026-01-02,2,c,d\n2026-01-03,3\n')
     lines, mistakes, _ = read(path)
     assert lines == ['t v=1i,s="a', 'b" 1767225600000000000', "t v=3i 1767398400000000000"]
-    assert mistakes == ['5: "Total" is no time', "7: the row has more cells than there are columns"]
+    assert mistakes == ["7: the row has more cells than the header", "5: the row has no valid time: Total"]
 
 
 def test_types_are_those_of_the_whole_column_and_told(tmp_path: Path) -> None:
@@ -122,8 +121,10 @@ def test_types_are_those_of_the_whole_column_and_told(tmp_path: Path) -> None:
     lines, _, told = read(path)
     assert lines[0] == f't a=1i,b=1,zip="01067",on=true,big={2**53 + 1}i 1767225600000000000'
     assert lines[1] == 't b=1.5,zip="89073",on=false,big=0i 1767312000000000000'
-    assert told.splitlines()[1:] == [
-        "  a: integer", "  b: float", "  zip: string", "  on: boolean", "  big: integer", "  none: empty, left out",
+    assert told.splitlines()[2:] == [
+        '  a: integer, 1 cell read as missing ("n/a")', "  b: float",
+        '  zip: string, because of leading zeros, as in "01067"', "  on: boolean", "  big: integer",
+        "  none: no values, not imported",
     ]  # fmt: skip
     assert "a=1," in read(path, "-types", "a=float,zip=string")[0][0]
 

@@ -1,0 +1,97 @@
+"""Reads a source without writing, and reports what an import would store."""
+
+from __future__ import annotations
+
+from dsdb_cli.importing.import_run import shown_location
+from dsdb_cli.importing.kinds import open_source
+from dsdb_cli.importing.lines import each_line, parse_body, times_of
+from dsdb_cli.importing.options import SourceOptions
+from dsdb_cli.importing.reconciling.ledger import Ledger
+from dsdb_cli.importing.reconciling.outcome import Outcome, summary
+from dsdb_cli.importing.report import Report
+from dsdb_cli.importing.saved_position import Progress
+from dsdb_cli.importing.source import Countable, Definition, Mistake, Note, Points
+from dsdb_cli.shell.history import holds_secret
+from dsdbd.errors import DSDBError
+from dsdbd.model.line_protocol.parser import parse_lines
+from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, format_rfc3339nano
+
+_SAMPLE_POINTS = 3
+_MAX_SAMPLE_CHARS = 500
+
+
+def dry_run(location: str, options: SourceOptions) -> bool:
+    """Print the notes of a source, its time range, sample points and row counts. Return whether it has no errors."""
+    source = open_source(location, options)
+    is_file = not isinstance(source, Countable)
+    report, progress, preview = Report(), Progress(), _Preview()
+    with Ledger() as ledger:
+        for item in source.read():
+            if isinstance(item, Points):
+                preview.add(item)
+                valid = ledger.add(item) if is_file else item.count
+                progress.accepted += valid
+                progress.rejected += item.count - valid
+                if valid < item.count:
+                    _report_malformed(report, item, item.count - valid)
+            elif isinstance(item, Mistake):
+                progress.rejected += item.rows
+                progress.errors += not item.rows
+                report.mistake(item.place, item.cause, item.text, max(1, item.rows))
+            elif isinstance(item, Definition):
+                report.say("a statement with a password" if holds_secret(item.statement) else item.statement)
+            elif isinstance(item, Note):
+                report.say(item.text)
+            else:
+                progress.skip(item.reason, item.rows)
+        points = ledger.count_distinct()
+    report.finish()
+    for line in preview.lines():
+        report.say(line)
+    outcome = Outcome(points, progress.accepted - points, 0) if is_file else None
+    report.say(f"{shown_location(location)}: {summary(progress, outcome, 'would be stored')} Nothing was written.")
+    return not progress.rejected and not progress.errors
+
+
+def _report_malformed(report: Report, points: Points, count: int) -> None:
+    """Report the lines of a batch that the cluster would not be able to parse."""
+    try:
+        parsed = parse_lines(points.body, precision=points.precision, default_time_ns=0)
+        errors = (*parsed.errors, *parsed.conflicts)
+    except DSDBError:
+        errors = ()
+    for error in errors:
+        place = f"{points.file}:{points.line + error.line_number - 1}" if points.line else "rejected"
+        report.mistake(place, error.reason, error.text)
+    if count > len(errors):
+        report.mistake("rejected", "invalid line protocol", count=count - len(errors))
+
+
+class _Preview:
+    """The time range and the first points of a source."""
+
+    def __init__(self) -> None:
+        self._first_ns, self._last_ns = MAX_TIME_NS, MIN_TIME_NS
+        self._samples: list[str] = []
+
+    def add(self, points: Points) -> None:
+        """Include a batch."""
+        times = times_of(points.columns())
+        self._first_ns = int(times.min(initial=self._first_ns))
+        self._last_ns = int(times.max(initial=self._last_ns))
+        for line in each_line(points.body):
+            if len(self._samples) == _SAMPLE_POINTS:
+                break
+            if line.text and not line.text.startswith(b"#"):
+                point = line.text.decode(errors="replace").rpartition(" ")[0]
+                own = times_of(parse_body(line.text, points.precision))
+                if len(own):
+                    shortened = point if len(point) <= _MAX_SAMPLE_CHARS else f"{point[:_MAX_SAMPLE_CHARS]}…"
+                    self._samples.append(f"  {format_rfc3339nano(int(own[0]))} {shortened}")
+
+    def lines(self) -> list[str]:
+        """Return the lines to print."""
+        if not self._samples:
+            return []
+        first, last = format_rfc3339nano(self._first_ns), format_rfc3339nano(self._last_ns)
+        return [f"Time range: {first} to {last}", "Sample points:", *self._samples]

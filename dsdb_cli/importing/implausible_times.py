@@ -1,0 +1,38 @@
+"""Detects timestamps that suggest a wrong unit or date format. Pure."""
+
+from __future__ import annotations
+
+from dsdbd.model.columns import Int64s
+from dsdbd.model.timestamps import format_rfc3339nano
+
+_UNITS_PER_SECOND = {"s": 1, "ms": 10**3, "u": 10**6, "ns": 10**9}
+_DAY_NS = 86_400 * 10**9
+_YEAR_NS = 366 * _DAY_NS
+_WRONG_UNIT_BEFORE_NS = 31 * _DAY_NS
+"""A current timestamp that is read in a unit at least 1,000 times too small falls in January 1970."""
+_EARLIEST_PLAUSIBLE_NS = -220 * _YEAR_NS
+MODERN_EPOCHS = {unit: (10**9 * scale, 4 * 10**9 * scale) for unit, scale in _UNITS_PER_SECOND.items()}
+"""The range of the timestamps from 2001 to 2096 in each unit."""
+
+
+def modern_unit(number: int) -> str:
+    """Return the unit in which a number is a timestamp of this century, or an empty string if there is none."""
+    return next((unit for unit, (low, high) in MODERN_EPOCHS.items() if low <= number < high), "")
+
+
+def implausible_time(time_ns: Int64s, now_ns: int) -> tuple[int, str] | None:
+    """Return the first implausible timestamp and a description of it, or None if all timestamps are plausible."""
+    if not len(time_ns) or _WRONG_UNIT_BEFORE_NS <= time_ns.min() <= time_ns.max() <= now_ns + _YEAR_NS:
+        return None
+    early = (time_ns >= 0) & (time_ns < _WRONG_UNIT_BEFORE_NS)
+    # A historical series that passes through 1970 also has points in the surrounding years.
+    is_historical = ((time_ns > -5 * _YEAR_NS) & (time_ns < 5 * _YEAR_NS) & ~early).any()
+    for chosen, reason in (
+        (early & ~is_historical, "is in January 1970"),
+        (time_ns > now_ns + _YEAR_NS, "is more than a year in the future"),
+        (time_ns < _EARLIEST_PLAUSIBLE_NS, "is before 1750"),
+    ):
+        if chosen.any():
+            found = int(time_ns[chosen][0])
+            return found, f"the time {format_rfc3339nano(found)} {reason}"
+    return None

@@ -1,0 +1,169 @@
+"""Imports one source: decides whether to resume, copies the points, verifies them and reports the result."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from dataclasses import replace
+from pathlib import Path
+
+from dsdb_cli.errors import BadAnswer, RequestRefused, ShellError, UsageError
+from dsdb_cli.importing.copier import Copier, CopyOptions
+from dsdb_cli.importing.kinds import open_source
+from dsdb_cli.importing.options import SourceOptions
+from dsdb_cli.importing.reconciling.ledger import Ledger
+from dsdb_cli.importing.reconciling.outcome import Outcome, counted, summary
+from dsdb_cli.importing.report import Report
+from dsdb_cli.importing.saved_position import Progress, SavedPosition
+from dsdb_cli.importing.source import Countable, Points, Source
+from dsdb_cli.importing.totals import compare, holds_earlier_part
+from dsdb_cli.server.client import Client
+from dsdb_cli.terminal import shown_lines
+
+_POSITIONS_DIRECTORY = "~/.dsdb_imports"
+_LOGIN = re.compile(r"//[^/]*@")
+
+
+def shown_location(location: str) -> str:
+    """Return the location of a source without the credentials that a URL may contain."""
+    return _LOGIN.sub("//", location)
+
+
+def import_source(client: Client, location: str, options: SourceOptions, copy: CopyOptions) -> bool:
+    """Import one source and return whether all of it is stored. Raises ShellError if nothing was written."""
+    name = shown_location(location)
+    if name.rstrip("/") == client.endpoint.url:
+        raise UsageError(f"{name} is the cluster itself: -host names the one that gets the points")
+    saved = SavedPosition(Path(_POSITIONS_DIRECTORY).expanduser(), _key(client, name, options))
+    start = saved.load()
+    source = open_source(location, replace(options, now_ns=start.started_ns))
+    with Ledger() as ledger:
+        return _Run(client, name, source, saved, ledger).run(start, copy)
+
+
+class _Run:
+    """One import. A migration is verified with the totals of its source, and a file is verified with the ledger."""
+
+    def __init__(self, client: Client, name: str, source: Source, saved: SavedPosition, ledger: Ledger) -> None:
+        self._client = client
+        self._name = name
+        self._source = source
+        self._saved = saved
+        self._ledger = ledger
+        self._report = Report()
+
+    def run(self, start: Progress, options: CopyOptions) -> bool:
+        """Return whether the whole source is stored."""
+        ledger = None if isinstance(self._source, Countable) else self._ledger
+        copier = Copier(self._client, options, self._saved, self._report, ledger)
+        start = self._check_resume(start)
+        try:
+            copier.copy(self._source, start)
+        except (ShellError, KeyboardInterrupt) as error:
+            self._report.finish()
+            if not copier.progress.accepted and not (copier.unconfirmed and _may_have_written(error)):
+                raise
+            self._report_stop(error, copier)
+            if isinstance(error, ShellError):
+                return False
+            raise
+        self._report.finish()
+        progress = copier.progress
+        try:
+            is_verified = self._verify(progress)
+        except ShellError as error:
+            self._say(summary(progress, None, "accepted"))
+            self._say(f"warning: the stored points could not be verified: {error.message}")
+            # Importing requires only the WRITE privilege, and works with servers that have no Arrow responses.
+            is_forbidden = isinstance(error, RequestRefused) and error.status in (401, 403)
+            is_verified = ledger is not None and (is_forbidden or isinstance(error, BadAnswer))
+        return is_verified and not progress.rejected and not progress.errors
+
+    def _check_resume(self, start: Progress) -> Progress:
+        """Return the saved progress if the cluster still has the points that it counts; otherwise start over."""
+        if not start.position:
+            return start
+        rows = counted(start.accepted, "row")
+        self._say(f"an earlier import stopped after {rows}. Checking that they are still stored.")
+        reason = "the cluster no longer has all of these rows"
+        try:
+            if self._holds_earlier_part(start):
+                self._say(f"resuming after {rows}. To start over instead, delete {self._saved.path}.")
+                return start
+        except (RequestRefused, BadAnswer) as error:
+            reason = f"the check failed ({error.message})"
+        self._say(f"{reason}, so the import starts from the beginning.")
+        self._saved.clear()
+        return Progress(started_ns=start.started_ns)
+
+    def _holds_earlier_part(self, start: Progress) -> bool:
+        if isinstance(self._source, Countable):
+            return holds_earlier_part(self._client, self._source, start.position)
+        for item in self._source.read():
+            if isinstance(item, Points):
+                self._ledger.add(item)
+                if item.position == start.position:
+                    count = self._ledger.count_stored(self._client, start.rejected_points, ())
+                    return count.sent - count.found <= start.rejected_points and not count.warning
+        return False
+
+    def _verify(self, progress: Progress) -> bool:
+        """Print the final report and return whether the cluster has every accepted point. Raises ShellError."""
+        if isinstance(self._source, Countable):
+            lines, different = compare(self._client, self._source.totals())
+            if lines:
+                print(shown_lines("\n".join(lines)))
+            verdict = f"differ in {counted(different, 'measurement')}" if different else "have the same values"
+            self._say(f"{summary(progress, None, 'written')} The source and the cluster {verdict}.")
+            return not different
+        count = self._ledger.count_stored(self._client, progress.rejected_points)
+        outcome = Outcome.of(progress, count)
+        self._say(summary(progress, outcome))
+        if count.warning:
+            self._say(f"warning: {count.warning}.")
+        if outcome.missing:
+            self._say(
+                f"the cluster accepted {counted(outcome.missing, 'point')} that it does not return. They were deleted "
+                "or expired during the import, or their nodes are down. Check dsdb status and repeat the import."
+            )
+        return not outcome.missing
+
+    def _report_stop(self, error: BaseException, copier: Copier) -> None:
+        """Report what is stored after an import has stopped early."""
+        self._report.say(error.message if isinstance(error, ShellError) else "Interrupted.")
+        self._say(f"the import is incomplete. {summary(copier.progress, None, 'written')}")
+        if copier.unconfirmed and _may_have_written(error):
+            self._say(f"{counted(copier.unconfirmed, 'more row')} may be stored; the cluster did not confirm them.")
+        self._say(f"run the same command to resume. The position is saved in {self._saved.path}.")
+
+    def _say(self, text: str) -> None:
+        self._report.say(f"{self._name}: {text}")
+
+
+def _may_have_written(error: BaseException) -> bool:
+    """Return whether a write that failed with this error may still have stored points."""
+    return not isinstance(error, RequestRefused) or error.status >= 500
+
+
+def _key(client: Client, location: str, options: SourceOptions) -> tuple[str, ...]:
+    """Return everything that determines what is read and where it is written, including the version of each file."""
+    path = Path(location).expanduser()
+    version = hashlib.sha256()
+    if path.exists():
+        location = str(path.resolve())
+        for file in sorted(path.rglob("*")) if path.is_dir() else [path]:
+            if file.is_file():
+                status = file.stat()
+                version.update(f"{file.name!r} {status.st_size} {status.st_mtime_ns}".encode())
+    return (
+        client.endpoint.url,
+        location,
+        version.hexdigest(),
+        options.database,
+        options.retention_policy,
+        f"{options.since_ns} {options.to_ns}",
+        options.precision,
+        options.measurement,
+        ",".join(options.tags),
+        str(options.table),
+    )

@@ -1,0 +1,103 @@
+"""Sorts more 64-bit keys than fit in memory."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import Iterator
+from itertools import pairwise
+from typing import IO
+
+import numpy as np
+
+from dsdb_cli.errors import ShellError
+from dsdb_cli.importing.reconciling.point_keys import Keys
+from dsdbd.model.columns import Int64s
+
+RUN_ROWS = 1 << 17
+"""The number of keys that are sorted in memory at a time."""
+_RANGE_BITS = 12
+_RANGE_STARTS = np.arange(1 << _RANGE_BITS, dtype=np.uint64) << np.uint64(64 - _RANGE_BITS)
+
+
+class KeyFile:
+    """A multiset of evenly distributed keys, each optionally with a 64-bit value.
+
+    Sorted runs are appended to an anonymous temporary file. Reading merges one range of keys at a time.
+    """
+
+    def __init__(self, *, with_values: bool = False) -> None:
+        self._width = 2 if with_values else 1
+        self._file: IO[bytes] | None = None
+        self._run_bounds: list[Int64s] = []
+        self._buffered: list[Keys] = []
+        self._written = 0
+        self.count = 0
+
+    def __enter__(self) -> KeyFile:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Delete the temporary file."""
+        if self._file is not None:
+            self._file.close()
+
+    def add(self, *columns: Keys) -> None:
+        """Add keys, followed by their values if the file has values. Raises ShellError if the disk is full."""
+        self._buffered.append(np.column_stack(columns))
+        self.count += len(columns[0])
+        if self.count - self._written >= RUN_ROWS:
+            self._write_run()
+
+    def parts(self, total: int = 0) -> Iterator[Keys]:
+        """Yield all rows in key order, as arrays with a column of keys and, optionally, a column of values.
+
+        Equal keys are in the same part. Files that are read with the same ``total`` are split at the same keys.
+        """
+        last, last_bounds = self._sorted_buffer()
+        count = min(len(_RANGE_STARTS), (total or self.count) // RUN_ROWS + 1)
+        row_bytes = 8 * self._width
+        for start, stop in pairwise(np.linspace(0, len(_RANGE_STARTS), count + 1).astype(int).tolist()):
+            rows = [last[last_bounds[start] : last_bounds[stop]]]
+            for bounds in self._run_bounds:
+                assert self._file is not None
+                size, offset = int(bounds[stop] - bounds[start]), int(bounds[start])
+                data = os.pread(self._file.fileno(), size * row_bytes, offset * row_bytes)
+                rows.append(np.frombuffer(data, np.uint64).reshape(size, self._width))
+            yield _sorted(np.concatenate(rows))
+
+    def _sorted_buffer(self) -> tuple[Keys, Int64s]:
+        """Return the buffered rows in key order, and the position at which each range of keys starts."""
+        rows = _sorted(np.concatenate([np.empty((0, self._width), np.uint64), *self._buffered]))
+        return rows, np.append(np.searchsorted(rows[:, 0], _RANGE_STARTS), len(rows))
+
+    def _write_run(self) -> None:
+        rows, bounds = self._sorted_buffer()
+        try:
+            self._file = self._file or tempfile.TemporaryFile(prefix="dsdb-import-", buffering=0)  # noqa: SIM115
+            unwritten = rows.data.cast("B")
+            while unwritten:
+                unwritten = unwritten[self._file.write(unwritten) :]
+        except OSError as error:
+            raise ShellError(
+                f"Cannot write a temporary file in {tempfile.gettempdir()}: {error.strerror}. An import needs 16 bytes "
+                "per row to verify its result. Set TMPDIR to a directory with more space."
+            ) from error
+        self._run_bounds.append(bounds + self._written)
+        self._written, self._buffered = self.count, []
+
+
+def distinct(keys: Keys) -> Keys:
+    """Return the distinct values of sorted keys."""
+    return keys[np.append(True, keys[1:] != keys[:-1])] if len(keys) else keys
+
+
+def _sorted(rows: Keys) -> Keys:
+    """Sort rows by key, in place if possible."""
+    if rows.shape[1] > 1:
+        return rows[np.argsort(rows[:, 0])]
+    rows[:, 0].sort()
+    return rows

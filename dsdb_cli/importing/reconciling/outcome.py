@@ -1,0 +1,44 @@
+"""Accounts for every row of an import in its final report. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dsdb_cli.importing.reconciling.ledger import Count
+from dsdb_cli.importing.saved_position import Progress
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """What became of the rows that the cluster accepted. The three numbers add up to the accepted rows."""
+
+    stored: int
+    duplicates: int
+    missing: int
+
+    @staticmethod
+    def of(progress: Progress, count: Count) -> Outcome:
+        """Combine the responses to the writes with the result of querying the cluster."""
+        # The ledger also has the well-formed points that the cluster rejected.
+        missing = min(progress.accepted, max(0, count.sent - count.found - progress.rejected_points))
+        stored = min(count.found, progress.accepted - missing)
+        return Outcome(stored, progress.accepted - stored - missing, missing)
+
+
+def summary(progress: Progress, outcome: Outcome | None, verb: str = "stored") -> str:
+    """Return the number of rows read and its breakdown. Without ``outcome``, the accepted rows are not broken down."""
+    parts = [f"{counted(outcome.stored if outcome else progress.accepted, 'point')} {verb}"]
+    parts.append(f"{progress.rejected:,} rejected")
+    if outcome is not None:
+        parts.append(counted(outcome.duplicates, "duplicate"))
+        if outcome.missing:
+            parts.append(f"{outcome.missing:,} missing")
+    parts += [f"{rows:,} {reason}" for reason, rows in progress.skipped.items()]
+    read = progress.accepted + progress.rejected + sum(progress.skipped.values())
+    errors = f" See the {counted(progress.errors, 'other error')} above." if progress.errors else ""
+    return f"{counted(read, 'row')} read: {', '.join(parts)}.{errors}"
+
+
+def counted(number: int, noun: str) -> str:
+    """Return ``1 row`` or ``1,200 rows``."""
+    return f"{number:,} {noun}{'' if number == 1 else 's'}"

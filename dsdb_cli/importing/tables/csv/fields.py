@@ -1,0 +1,98 @@
+"""The fields of a CSV file: their types, their decimal separator, and the extra fields for words. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from dsdb_cli.importing.source import SourceError
+from dsdb_cli.importing.tables.csv.values import ColumnValues
+from dsdb_cli.importing.tables.names import find_columns, unused_name
+from dsdb_cli.importing.tables.options import TableOptions
+
+
+class Fields:
+    """Call ``add`` with all cells, then ``decide``, and then ``convert``. Each measurement has its own types."""
+
+    def __init__(self, path: Path, options: TableOptions) -> None:
+        self._path = path
+        self._options = options
+        self._columns: dict[tuple[str, str], ColumnValues] = {}
+        self._word_fields: dict[tuple[str, str], str] = {}
+        self._row_indexes: set[str] = set()
+        self._decimal_separator = "."
+
+    def add(self, measurement: str, key: str, cells: Any) -> None:
+        """Examine a block of a column."""
+        if (measurement, key) not in self._columns:
+            self._columns[measurement, key] = ColumnValues(key, self._wanted_type(key), self._options.missing)
+        self._columns[measurement, key].add(cells)
+
+    def _wanted_type(self, key: str) -> str:
+        types = self._options.types
+        return types.get(key) or next((kind for name, kind in types.items() if find_columns([key], [name])[0]), "")
+
+    def decide(self, delimiter: str, unnamed_first_columns: Collection[str], *, is_american: bool) -> None:
+        """Choose the types. Raises SourceError if -types cannot be applied or the decimal separator is in doubt."""
+        for (measurement, key), column in self._columns.items():
+            if problem := column.decide():
+                raise SourceError(
+                    f"{self._path}: column {key} has {problem}, so it cannot be {self._wanted_type(key)}. Change "
+                    "-types, or list the values to omit with -missing."
+                )
+            if column.word_count:
+                self._word_fields[measurement, key] = unused_name(f"{key}_text", (name for _, name in self._columns))
+            if key in unnamed_first_columns and column.kind == "integer" and not self._wanted_type(key):
+                self._row_indexes.add(key)
+        self._decimal_separator = self._options.decimal or self._common_separator(delimiter, is_american=is_american)
+
+    def _common_separator(self, delimiter: str, *, is_american: bool) -> str:
+        """Return the decimal separator for the columns that do not show it themselves."""
+        floats = [(key, column) for (_, key), column in self._columns.items() if column.kind == "float"]
+        shown = {column.decimal_separator for _, column in floats} - {""}
+        if len(shown) == 1:
+            return shown.pop()
+        if is_american and delimiter == ",":
+            return "."
+        # A file with semicolons usually has them because the comma is the decimal separator.
+        usual = {",": ".", ";": ",", " ": "."}.get(delimiter, "")
+        for key, column in floats:
+            if (
+                not column.decimal_separator
+                and column.unclear_number
+                and (not usual or usual not in column.unclear_number)
+            ):
+                raise SourceError(
+                    f'{self._path}: "{column.unclear_number}" in column {key} may be an integer or a fraction. '
+                    "Use -decimal point or -decimal comma."
+                )
+        return usual or "."
+
+    def measurements(self) -> list[str]:
+        """Return the measurements that have fields."""
+        return list(dict.fromkeys(measurement for measurement, _ in self._columns))
+
+    def describe(self, renamed: Mapping[str, str]) -> Iterator[str]:
+        """Yield one line for each field, given the original names of renamed columns."""
+        has_several = len(self.measurements()) > 1
+        for (measurement, key), column in self._columns.items():
+            prefix = f"  {measurement}." if has_several else "  "
+            if key in self._row_indexes:
+                yield f"{prefix}{key}: row index, not imported (keep it with -types {key}=integer)"
+                continue
+            origin = f', renamed from "{renamed[key]}"' if key in renamed else ""
+            yield f"{prefix}{key}: {column.description(self._separator(column))}{origin}"
+            if column.word_count:
+                yield f"{prefix}{self._word_fields[measurement, key]}: {column.word_description()}"
+
+    def _separator(self, column: ColumnValues) -> str:
+        return column.decimal_separator or self._decimal_separator
+
+    def convert(self, measurement: str, key: str, cells: Any) -> dict[str, Any]:
+        """Return the fields for a block of a column: none, the values, or the values and the words."""
+        column = self._columns.get((measurement, key))
+        if column is None or not column.kind or key in self._row_indexes:
+            return {}
+        values, words = column.convert(cells, self._separator(column))
+        return {key: values} if words is None else {key: values, self._word_fields[measurement, key]: words}

@@ -1,0 +1,34 @@
+"""Splits the column ``tags`` of the CSV that InfluxDB 1.x writes. Pure."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pyarrow as pa
+
+
+def unpacked_tags(texts: Any) -> dict[str, Any]:
+    r"""Tags that stand in one column as ``host=a,region=eu\ west``: a column for each key."""
+    encoded = texts.dictionary_encode()
+    distinct = [dict(_pairs(text)) for text in encoded.dictionary.to_pylist()]
+    keys = sorted({key for tags in distinct for key in tags})
+    return {key: pa.array([tags.get(key) for tags in distinct], pa.string()).take(encoded.indices) for key in keys}
+
+
+def _pairs(text: str) -> list[tuple[str, str]]:
+    """Keys and values, with the escapes of line protocol."""
+    pairs, key, part = [], "", ""
+    letters = iter(f"{text},")
+    for letter in letters:
+        if letter == "\\":
+            following = next(letters)
+            part += following if following in ",= " else letter + following
+        elif letter == "=" and not key:
+            key, part = part, ""
+        elif letter == ",":
+            if key:
+                pairs.append((key, part))
+            key, part = "", ""
+        else:
+            part += letter
+    return pairs

@@ -1,0 +1,313 @@
+"""Finds the delimiter, the header and the first data row of a CSV file. Pure.
+
+Titles and metadata can contain numbers and dates, so the search starts from the data: most rows have a time, or at
+least a number, in one key column. The header is the best row of names above the first such rows.
+"""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import islice
+from operator import itemgetter
+from typing import Any, NamedTuple
+
+from dsdb_cli.importing.tables.csv.units import is_unit
+from dsdb_cli.importing.tables.options import TableOptions
+from dsdb_cli.importing.tables.times.columns import is_time_name
+
+DELIMITER_NAMES = {",": "comma", ";": "semicolon", "\t": "tab", "|": "vertical bar", " ": "whitespace"}
+_EXAMINED_ROWS = 2_000
+_MAX_HEADER_LINES = 8
+_MIN_BODY_ROWS = 30
+"""This many consecutive rows with times are data and not metadata."""
+_ANYTHING = re.compile("")
+_NUMBER = re.compile(r"[+\-−]?[.,]?\d[\d.,]*(?:[eE][+-]?\d+)?")
+_MONTH = r"(?:jan|feb|m[aä]r|apr|ma[iy]|jun|jul|aug|sep|o[ck]t|nov|de[cz])[a-z]*"
+_TIME = re.compile(
+    rf"(?:[^\W\d]{{2,10}}[.,]* +)?(?:\d{{1,4}}[-/.:] ?\d{{1,2}}[-/.:] ?\d|\d{{8}}|\d{{4}}[-/ ]?[QM]\d|\d{{4}}[-/]\d\d$"
+    rf"|\d{{1,4}}[-/. ]*{_MONTH}[-/., ]*\d|{_MONTH}[-/. ]*\d{{1,2}}\D+\d|{_MONTH}[-/. ]*\d{{4}}$)",
+    re.IGNORECASE,
+)
+_UNIT = re.compile(r"[\[(].*[\])]|.*[°%].*|UTC|TS|[ymdhsYMDHST:/. -]{6,}|\d+[sdn]|")
+_SEPARATOR = re.compile(r'"?sep=(.)"?\s*', re.IGNORECASE)
+
+
+class _Row(NamedTuple):
+    first_line: int
+    last_line: int
+    cells: list[str]
+
+
+class _Rating(NamedTuple):
+    """How much a row looks like the header, in order of importance. ``is_titled``: it names the time column."""
+
+    is_titled: bool
+    is_complete: bool
+    has_no_times: bool
+    is_not_units: bool
+    distinct_names: int
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """The layout of a CSV file.
+
+    Attributes:
+        delimiter: A space stands for any run of spaces and tabs.
+        header_line: The line number of the header, or 0 if there is none.
+        skipped_lines: The number of lines before the first data row.
+        names: The column names; a column without a name has an empty string.
+        key: A column that has a digit in every data row.
+        subheaders: The rows between the header and the data, such as units.
+        stray_lines: The lines above the header that look like data rows.
+
+    """
+
+    delimiter: str
+    header_line: int
+    skipped_lines: int
+    names: tuple[str, ...]
+    key: int = 0
+    subheaders: tuple[tuple[str, ...], ...] = ()
+    stray_lines: tuple[int, ...] = ()
+
+
+def csv_reader(lines: Iterable[str], delimiter: str) -> Any:
+    """Return a ``csv.reader``."""
+    if delimiter == " ":
+        lines = (line.replace("\t", " ").strip() + "\n" for line in lines)
+    return csv.reader(lines, delimiter=delimiter, skipinitialspace=True)
+
+
+def header_names(cells: Sequence[str]) -> tuple[str, ...]:
+    """Return the names in a header row, without a leading comment sign and trailing empty cells."""
+    names = [" ".join(cell.split()) for cell in cells]
+    if names and re.match(r"#+\s*\S", names[0]):
+        names[0] = names[0].lstrip("# ")
+    while names and not names[-1]:
+        names.pop()
+    return tuple(names)
+
+
+def is_value(cell: str) -> bool:
+    """Return whether a cell is a number or a time."""
+    return bool(_NUMBER.fullmatch(cell) or _TIME.match(cell))
+
+
+def looks_like_table(head: str) -> bool:
+    """Return whether a text has a header and a column of times."""
+    layout = find_layout(head, TableOptions())
+    return layout is not None and layout.delimiter != " " and any(map(is_time_name, layout.names))
+
+
+def find_layout(head: str, options: TableOptions) -> Layout | None:
+    """Return the layout of a file that starts with the complete lines ``head``, or None if it is not a table."""
+    given = _SEPARATOR.fullmatch(next(io.StringIO(head, newline=""), ""))
+    delimiters = [options.delimiter] if options.delimiter else [given[1]] if given else list(DELIMITER_NAMES)
+    candidates = []
+    for delimiter in delimiters:
+        rows = list(islice(_rows(head, delimiter), 1 if given else 0, _EXAMINED_ROWS))
+        body = _Body.of(rows)
+        if body and (layout := body.layout(delimiter, rows, options)):
+            data_rows = sum(body.fits(row) for row in rows if row.first_line > layout.skipped_lines)
+            candidates.append((data_rows, body.rate(layout), layout))
+    most = max((data_rows for data_rows, _, _ in candidates), default=0)
+    likely = [(score, layout) for data_rows, score, layout in candidates if 4 * data_rows >= most]
+    if not likely:
+        return None
+    layout = max(likely, key=itemgetter(0))[1]
+    return (_earlier_table(head, layout) if options.header is None else None) or layout
+
+
+def _earlier_table(head: str, later: Layout) -> Layout | None:
+    """Return the layout of a table above the header of ``later``, which would otherwise be skipped as metadata."""
+    above = "".join(islice(io.StringIO(head, newline=""), max(0, later.header_line - 1)))
+    found = find_layout(above, TableOptions(delimiter=later.delimiter)) if above else None
+    if found is None or not any(map(is_time_name, found.names[found.key : found.key + 1])):
+        return None
+    rows = [row.cells for row in _rows(above, later.delimiter) if row.first_line > found.skipped_lines]
+    timed = sum(any(map(_TIME.match, cells[found.key : found.key + 1])) for cells in rows)
+    is_related = set(found.names) == set(later.names) or found.names[0] == later.names[0] == "name"
+    return found if timed >= (1 if is_related else 2) else None
+
+
+def _rows(text: str, delimiter: str) -> Iterator[_Row]:
+    """Yield the rows that have a cell. A comment is one line, even if it contains a quote."""
+    lines = io.StringIO(text, newline="")
+    balanced = (line.replace('"', "") if line.startswith("#") and line.count('"') % 2 else line for line in lines)
+    reader, first_line = csv_reader(balanced, delimiter), 1
+    try:
+        for row in reader:
+            cells = [cell.strip() for cell in row]
+            if delimiter == " " and cells[:1] == ["#"]:
+                cells = [f"#{cell}" for cell in cells[1:2]] + cells[2:]
+            if any(cells):
+                yield _Row(first_line, reader.line_num, cells)
+            first_line = reader.line_num + 1
+    except csv.Error:
+        return
+
+
+@dataclass(frozen=True, slots=True)
+class _Body:
+    """What the data rows have in common, judging by the last examined rows.
+
+    Attributes:
+        width: The most common number of cells.
+        filled_width: The most common number of cells, not counting empty cells at the end.
+        key: The first column that has times or, failing that, numbers.
+        pattern: What the cells of the key column match.
+        evenness: The share of rows that have ``width`` cells.
+        numeric_share: The share of cells that are numbers or times.
+        is_clean: Whether the cells are free of semicolons and tabs.
+        has_decimal_points: Whether a number has a decimal point.
+
+    """
+
+    width: int
+    filled_width: int
+    key: int
+    pattern: re.Pattern[str]
+    evenness: float
+    numeric_share: float
+    is_clean: bool
+    has_decimal_points: bool
+
+    @staticmethod
+    def of(rows: Sequence[_Row]) -> _Body | None:
+        filled = [row.cells for row in rows if len(row.cells) > 1]
+        data = [cells for cells in filled if not cells[0].startswith("#") and any(map(is_value, cells[:100]))]
+        tail = (data or filled)[-200:]
+        tail = [cells for cells in tail if any(map(_TIME.match, cells[:100]))] or tail
+        tail = tail[len(tail) // 2 :]
+        if not tail or 4 * len(filled) < len(rows) - 200:
+            return None
+        widths = Counter(map(len, tail))
+        width = max(widths, key=lambda one: (widths[one], one))
+        cells = [cell for row in tail for cell in row[:100] if cell]
+        numeric_share = sum(map(is_value, cells)) / max(1, len(cells))
+        is_clean = 2 * sum(any(";" in cell or "\t" in cell for cell in row) for row in tail) < len(tail)
+        has_points = any(re.fullmatch(r"-?\d+\.\d+", cell) for cell in cells)
+        filled_width = Counter(len(header_names(row)) for row in tail).most_common(1)[0][0]
+        for pattern in (_TIME, re.compile(_NUMBER.pattern + "$"), re.compile(r"\D*\d"), _ANYTHING):
+            for key in range(min(width, 100)):
+                if 2 * sum(len(row) > key and bool(pattern.match(row[key])) for row in tail) > len(tail):
+                    evenness = widths[width] / len(tail)
+                    return _Body(width, filled_width, key, pattern, evenness, numeric_share, is_clean, has_points)
+        return None
+
+    def fits(self, row: _Row) -> bool:
+        """Return whether a row looks like a data row."""
+        cells = row.cells
+        return len(cells) > max(1, self.key) and bool(self.pattern.match(cells[self.key])) and cells[0][:1] != "#"
+
+    def rate(self, layout: Layout) -> tuple[float, ...]:
+        """Rate a delimiter. A wrong one can split the rows evenly, as a decimal comma does, but rarely the header."""
+        names = layout.names if layout.header_line else ()
+        has_header, is_explicit = min(len(names), self.width) > 1, layout.delimiter != " "
+        has_time_name = has_header and any(map(is_time_name, names))
+        is_even, is_complete = self.evenness > 0.9, len(names) == self.width and bool(names[-1])
+        first = (has_header and is_explicit, has_time_name, self.is_clean, is_explicit)
+        return *first, is_even, is_complete, self.numeric_share, self.width
+
+    def layout(self, delimiter: str, rows: Sequence[_Row], options: TableOptions) -> Layout | None:
+        """Return the layout, using the header that the options specify, if any."""
+        if options.header:
+            header = next((index for index, row in enumerate(rows) if row.last_line >= options.header), None)
+        else:
+            header = None if options.header == 0 else self._find_header(rows)
+        if self.pattern is _ANYTHING and options.header is None and not any(map(is_time_name, rows[header or 0].cells)):
+            return None
+        if header is not None:
+            below = list(self._subheaders(rows[header + 1 : header + 1 + _MAX_HEADER_LINES]))
+            names, last_line = self._names(rows[header].cells, delimiter), [rows[header], *below][-1].last_line
+            subheaders = tuple(tuple(row.cells) for row in below)
+            above = [row for row in rows[:header] if self.fits(row) and len(row.cells) == self.width]
+            stray = [row.first_line for row in above if self.pattern is _TIME and sum(map(is_value, row.cells)) > 1]
+            return Layout(delimiter, rows[header].first_line, last_line, names, self.key, subheaders, tuple(stray))
+        start = next((index for index, row in enumerate(rows) if self.fits(row)), len(rows))
+        has_text = any(len(row.cells) > 1 and row.cells[0][:1] != "#" for row in rows[:start])
+        if start == len(rows) or options.header or (has_text and options.header is None):
+            return None
+        return Layout(delimiter, 0, rows[start].first_line - 1, options.names or ("",) * self.width, self.key)
+
+    def _names(self, header: Sequence[str], delimiter: str) -> tuple[str, ...]:
+        """Return the names in the header, and empty names for the columns that it does not cover."""
+        names = header_names(header)
+        if self.key and len(header) == self.width - 1 and self.pattern is _TIME:
+            # R's write.table omits the name of the first column, which contains the row names.
+            before, at_key = (any(map(is_time_name, header[one : one + 1])) for one in (self.key - 1, self.key))
+            if before and not at_key:
+                return "", *names
+        # Surplus cells can be the result of an unquoted decimal comma, or of spaces within a value.
+        is_split_safely = delimiter not in ", " or (delimiter == "," and self.has_decimal_points)
+        return (*names, *[""] * (self.filled_width - len(names))) if is_split_safely else names
+
+    def _subheaders(self, rows: Sequence[_Row]) -> Iterator[_Row]:
+        """Yield the leading rows that have neither a time nor numbers."""
+        for row in rows:
+            values = [cell for cell in row.cells if is_value(cell)]
+            # A unit can be the number 1, but most cells of a data row are values.
+            has_values = bool(values) and (set(values) != {"1"} or 2 * len(values) >= self.width)
+            if not row.cells[0].startswith("#") and (self.fits(row) or has_values):
+                return
+            yield row
+
+    def _find_header(self, rows: Sequence[_Row]) -> int | None:
+        """Return the index of the best header above the first data rows."""
+        best: tuple[_Rating, int] | None = None
+        for index, row in enumerate(rows):
+            is_data = self.fits(row) and (self.pattern is not _ANYTHING or best is not None)
+            if is_data and best is not None and (best[0].is_titled or not self._has_titled_header(rows[index:])):
+                break
+            if is_data and best is None and sum(map(self.fits, rows[index : index + _MIN_BODY_ROWS])) == _MIN_BODY_ROWS:
+                break
+            rating = None if is_data and not is_time_name(row.cells[self.key]) else self._rate_header(row)
+            if rating is not None and (best is None or self._replaces(rows, (rating, index), best)):
+                best = rating, index
+        if best is not None and any(map(self.fits, rows[: best[1]])) and not any(map(self.fits, rows[best[1] :])):
+            return None  # It is a footer.
+        return None if best is None else best[1]
+
+    def _replaces(self, rows: Sequence[_Row], later: tuple[_Rating, int], earlier: tuple[_Rating, int]) -> bool:
+        """Return whether a later candidate for the header is better than an earlier one."""
+        above, below = rows[earlier[1]], rows[later[1]]
+        is_comment = above.cells[0].startswith("#") and not below.cells[0].startswith("#")
+        if later[1] - earlier[1] > _MAX_HEADER_LINES or (is_comment and not earlier[0].is_titled):
+            return True
+        # Metadata has two columns and precedes the names. Units have all columns and follow the names.
+        is_second_row = below.first_line == above.last_line + 1 and earlier[0].is_titled and self.width > 2
+        return later[0] > earlier[0] or (later[0] == earlier[0] and not is_second_row)
+
+    def _has_titled_header(self, rows: Sequence[_Row]) -> bool:
+        """Return whether a convincing header follows soon, so that the first rows are metadata and not data."""
+        ratings = (self._rate_header(row) for row in rows[:_MIN_BODY_ROWS] if not self.fits(row))
+        return any(rating and rating.is_titled and rating.has_no_times for rating in ratings)
+
+    def _rate_header(self, row: _Row) -> _Rating | None:
+        """Rate a row as the header; None if it cannot be the header."""
+        names = header_names(row.cells)
+        filled = [name for name in names if name]
+        words = [name for name in filled if not is_value(name)]
+        key_name = names[self.key] if self.key < len(names) else ""
+        has_time_name = any(map(is_time_name, names[max(0, self.key - 1) : self.key + 1]))
+        is_index = not key_name and len(filled) == self.width - 1
+        if len(filled) < (1 if is_index else 2) or (is_value(key_name) and not has_time_name):
+            return None
+        if not has_time_name and (2 * len(filled) < self.width or (2 * len(words) < len(filled) and not is_index)):
+            return None
+        is_units = 2 * sum(bool(_UNIT.fullmatch(name)) or is_unit(name) for name in filled) > len(filled)
+        has_no_times = not any(map(_TIME.match, filled))
+        is_wide = 3 * len(filled) >= self.width and len(names) <= 2 * self.width + 2
+        return _Rating(
+            is_titled=has_time_name and is_wide and (has_no_times or len(filled) > 2),
+            is_complete=self.width - 1 <= len(row.cells) and len(names) <= self.width + 1,
+            has_no_times=has_no_times,
+            is_not_units=not is_units,
+            distinct_names=min(len(set(words)) + is_index, self.width),
+        )

@@ -1,0 +1,109 @@
+"""Assigns a role to each column of a CSV header: time, tag or field. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from dsdb_cli.importing.options import SourceOptions
+from dsdb_cli.importing.source import SourceError
+from dsdb_cli.importing.tables.arrays import NO_STRING
+from dsdb_cli.importing.tables.csv.influx_tags import unpacked_tags
+from dsdb_cli.importing.tables.csv.reader import Block
+from dsdb_cli.importing.tables.names import find_columns, require_columns, unused_name
+from dsdb_cli.importing.tables.times.columns import TimeColumnFinder, TimeColumns
+from dsdbd.text.spreadsheet_cells import unescape, unescape_text
+
+_SAMPLE_ROWS = 2_000
+_PANDAS_PLACEHOLDER = re.compile(r"Unnamed: \d+")
+
+
+class HeaderPlan:
+    """The roles of the columns under one header. A file has several headers if it consists of several tables.
+
+    Attributes:
+        names: A unique name for each column.
+        renamed: The original name of each column that had to be renamed.
+        time: The columns with the time.
+        tags: The position of each tag.
+        fields: The position of each field.
+        is_influx: Whether the header is one of InfluxDB 1.x, in which the column ``name`` has the measurement.
+        index: The name of the first column if it has no name in the file, because it may be a row index.
+
+    """
+
+    def __init__(self, path: Path, block: Block, options: SourceOptions, subheaders: Sequence[Sequence[str]]) -> None:
+        self._measurement = options.measurement or path.name.partition(".")[0] or path.name
+        self._has_given_measurement = bool(options.measurement)
+        self._missing = pa.array(options.table.missing, pa.string())
+        original = ["" if _PANDAS_PLACEHOLDER.fullmatch(name) else unescape_text(name) for name in block.names]
+        self.is_influx = original[:2] == ["name", "time"] or original[:3] == ["name", "tags", "time"]
+        self.names = _unique_names(original, subheaders)
+        self.time = self._find_time(path, block, options, [not name for name in original])
+        self._packed_tags = 1 if self.is_influx and original[1] == "tags" else None
+        taken = {*self.time.positions, *([0, self._packed_tags] if self.is_influx else [])}
+        tags = find_columns(self.names, options.tags)[0]
+        self.tags: dict[str, int] = {}
+        self.fields: dict[str, int] = {}
+        self.renamed: dict[str, str] = {}
+        self.index = "" if original[0] or 0 in taken or not block.header_line else self.names[0]
+        for position, name in enumerate(self.names):
+            if position not in taken:
+                # The database reserves the name "time", and line protocol cannot end a name with a backslash.
+                is_usable = name != "time" and not name.endswith("\\")
+                key = name if is_usable else unused_name(name.rstrip("\\") or "column", ["time", *self.names])
+                (self.tags if position in tags else self.fields)[key] = position
+                if original[position] and key != original[position]:
+                    self.renamed[key] = original[position]
+
+    def _find_time(self, path: Path, block: Block, options: SourceOptions, unnamed: list[bool]) -> TimeColumns:
+        table = options.table
+        if self.is_influx and not table.time:
+            return TimeColumns(((self.names.index("time"), "date"),))
+        finder = TimeColumnFinder(self.names, [cells.slice(0, _SAMPLE_ROWS) for cells in block.columns], unnamed)
+        if table.time:
+            positions = require_columns(path, "-time", self.names, table.time.split(","))
+            return finder.given(positions, has_format=bool(table.time_format))
+        found = finder.find()
+        if found is None:
+            raise SourceError(
+                f"{path}:{max(1, block.header_line)}: no column contains recognized times. Select one or more with "
+                f"-time, as in -time 'Date,Time', and if necessary use -time-format. The columns are: "
+                f"{', '.join(self.names)}. If this line is not the header, use -header."
+            )
+        return finder.given(found.positions, has_format=True) if table.time_format else found
+
+    def tag_values(self, columns: Sequence[Any]) -> dict[str, Any]:
+        """Return the tags of some rows."""
+        tags = {key: unescape(columns[position]) for key, position in self.tags.items()}
+        if len(self._missing):
+            tags = {key: pc.if_else(pc.is_in(cells, self._missing), NO_STRING, cells) for key, cells in tags.items()}
+        return tags if self._packed_tags is None else tags | unpacked_tags(unescape(columns[self._packed_tags]))
+
+    def measurements(self, columns: Sequence[Any]) -> Iterator[tuple[str, Any]]:
+        """Yield each measurement in some rows, with the indices of its rows, or with None if it has all rows."""
+        if not self.is_influx or self._has_given_measurement:
+            yield self._measurement, None
+            return
+        for name in pc.unique(columns[0]).to_pylist():
+            yield unescape_text(name) or self._measurement, pc.indices_nonzero(pc.equal(columns[0], name))
+
+
+def _unique_names(names: Sequence[str], subheaders: Sequence[Sequence[str]]) -> list[str]:
+    """Name the columns that have no name, and distinguish equal names by the rows below the header or by a number."""
+    unique: list[str] = []
+    for position, name in enumerate(names):
+        if name and names.count(name) > 1:
+            same = [other for other, text in enumerate(names) if text == name]
+            for row in subheaders:
+                if len(row) > same[-1] and len({row[other] for other in same}) == len(same):
+                    name = f"{name} {' '.join(row[position].split())}".strip()
+                    break
+        name = name or f"column{position + 1}"
+        unique.append(name if name not in unique else unused_name(name, [*unique, *names]))
+    return unique

@@ -1,0 +1,302 @@
+"""Reads the rows of a CSV file as blocks of string columns.
+
+Arrow parses each chunk in which every line is one complete data row. Python's ``csv`` module parses all other chunks:
+those with ragged rows, comments, further headers or line breaks in cells.
+"""
+
+from __future__ import annotations
+
+import codecs
+import csv
+import io
+import re
+from collections import defaultdict, deque
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from pyarrow import csv as arrow_csv
+
+from dsdb_cli.importing.source import SourceError
+from dsdb_cli.importing.tables.arrays import matches
+from dsdb_cli.importing.tables.csv.layout import Layout, csv_reader, find_layout, header_names, is_value
+from dsdb_cli.importing.tables.options import TableOptions
+from dsdb_cli.importing.tables.times.columns import is_time_name
+from dsdb_cli.importing.text_input import open_text
+from dsdbd.model.columns import Int64s
+
+WINDOWS = "cp1252"
+_HEAD_BYTES = 1 << 19
+_MAX_CELL_CHARS = 1 << 20
+_WRAPPED_ROW = re.compile(rb'^"((?:[^"\n]++|"")*+)";*(?=\r?$)', re.MULTILINE)
+_has_digit = re.compile(r"\d").search
+
+
+@dataclass(frozen=True, slots=True)
+class Block:
+    """Rows that have the same header.
+
+    Attributes:
+        names: The names in the header.
+        header_line: The line on which this header first occurs.
+        columns: One array of trimmed strings for each name.
+        lines: The line on which each row starts.
+        short_rows: How many of the rows had fewer cells than the header.
+        long_lines: The lines of further rows, which are omitted because they have more values than the header.
+        share: The part of the file that has been read.
+
+    """
+
+    names: tuple[str, ...]
+    header_line: int
+    columns: list[Any]
+    lines: Int64s
+    short_rows: int
+    long_lines: Int64s
+    share: float
+
+
+class CsvReader:
+    """A CSV file whose layout is known. It can be read several times."""
+
+    def __init__(self, path: Path, options: TableOptions) -> None:
+        self.path = path
+        self.encoding = options.encoding or _encoding(path)
+        self._is_wrapped = False
+        self._is_wrapped = _has_wrapped_rows(self._head())
+        text = self._head().decode(errors="replace")
+        if not text.strip():
+            raise SourceError(f"{path} is empty.")
+        layout = find_layout(text, options)
+        if layout is None:
+            raise SourceError(
+                f"{path}: cannot find a header above rows with times. Specify the line number of the header with "
+                "-header (0 if there is none) and the delimiter with -delimiter."
+            )
+        if layout.stray_lines and options.header is None:
+            raise SourceError(
+                f"{path}:{layout.stray_lines[0]}: this line looks like data, but is above the header. To skip "
+                f"everything above the header, use -header {layout.header_line}; to import it, use -header with the "
+                "list of column names."
+            )
+        self.layout: Layout = layout
+        lines = io.StringIO(text, newline="")
+        self.preamble = [lines.readline().strip() for _ in range(layout.skipped_lines)]
+        """The lines before the first data row."""
+
+    def _head(self) -> bytes:
+        head = b""
+        for chunk, _ in self.chunks():
+            head += chunk
+            if len(head) >= _HEAD_BYTES:
+                break
+        return head
+
+    def blocks(self, *, use_arrow: bool = True) -> Iterator[Block]:
+        """Yield all rows that have a cell. Raises SourceError if the file cannot be parsed."""
+        csv.field_size_limit(_MAX_CELL_CHARS)
+        return _Scan(self).blocks(
+            use_arrow=use_arrow and self.layout.delimiter != " " and self.layout.delimiter.isascii()
+        )
+
+    def chunks(self) -> Iterator[tuple[bytes, float]]:
+        """Yield whole lines in UTF-8, and the part of the file that has been read."""
+        for chunk, share in self._raw_chunks():
+            yield _WRAPPED_ROW.sub(lambda row: row[1].replace(b'""', b'"'), chunk) if self._is_wrapped else chunk, share
+
+    def _raw_chunks(self) -> Iterator[tuple[bytes, float]]:
+        with open_text(self.path) as text:
+            decoder = codecs.getincrementaldecoder(self.encoding)(errors="replace")
+            rest = b""
+            while piece := text.read():
+                rest += piece if self.encoding == "utf-8" else decoder.decode(piece).encode()
+                end = rest.rfind(b"\n") + 1 or rest.rfind(b"\r", 0, -1) + 1
+                if end:
+                    yield rest[:end], text.share_read
+                    rest = rest[end:]
+            # DOS programs end a file with Ctrl-Z, and an interrupted logger leaves zero bytes.
+            if rest := rest.rstrip(b"\x1a\0"):
+                yield rest + b"\n", 1.0
+
+
+class _Scan:
+    """One pass over a file."""
+
+    def __init__(self, reader: CsvReader) -> None:
+        layout = reader.layout
+        self._path = reader.path
+        self._delimiter = layout.delimiter
+        self._skipped_lines = layout.skipped_lines
+        self._chunks = reader.chunks()
+        self._names, self._key = layout.names, layout.key
+        self._header_lines = {layout.names: layout.header_line}
+        self._subheaders = set(layout.subheaders)
+        self._queued: deque[str] = deque()
+        self._line = 0
+        self._share = 0.0
+
+    def blocks(self, *, use_arrow: bool) -> Iterator[Block]:
+        """Yield the blocks of all chunks."""
+        for chunk, share in self._chunks:
+            self._share = share
+            if self._line < self._skipped_lines:
+                lines = chunk.splitlines(keepends=True)
+                skipped = min(len(lines), self._skipped_lines - self._line)
+                self._line += skipped
+                chunk = b"".join(lines[skipped:])
+            block = self._regular_block(chunk) if use_arrow and chunk else None
+            yield from self._irregular_blocks(chunk) if block is None else (block,)
+
+    def _regular_block(self, chunk: bytes) -> Block | None:
+        """Parse a chunk with Arrow; None unless every line is a data row with the same number of cells."""
+        last_line = chunk[chunk.rfind(b"\n", 0, -1) + 1 :]
+        if (
+            chunk.startswith(b"#")
+            or b"\n#" in chunk
+            or last_line.count(b'"') % 2
+            or b' "' in chunk.replace(b' ",', b"")
+        ):
+            return None
+        width = len(
+            next(csv.reader([last_line.decode(errors="replace").split("\r")[0]], delimiter=self._delimiter), [])
+        )
+        if width < len(self._names) or width <= self._key:
+            return None
+        names = [str(number) for number in range(width)]
+        try:
+            table = arrow_csv.read_csv(
+                pa.BufferReader(chunk),
+                arrow_csv.ReadOptions(use_threads=False, block_size=len(chunk) + 1, column_names=names),
+                arrow_csv.ParseOptions(delimiter=self._delimiter, newlines_in_values=True),
+                arrow_csv.ConvertOptions(column_types=dict.fromkeys(names, pa.string()), strings_can_be_null=False),
+            )
+        except pa.ArrowInvalid:
+            return None
+        if len(table) != chunk.count(b"\n"):
+            return None
+        columns = [pc.utf8_trim_whitespace(column.combine_chunks()) for column in table.columns]
+        keys, count = columns[self._key], len(self._names)
+        is_header = self._key < count and pc.any(pc.equal(keys, self._names[self._key])).as_py()
+        if is_header or not matches(keys, "[0-9]").all() or any(matches(cells, ".").any() for cells in columns[count:]):
+            return None
+        lines = np.arange(self._line + 1, self._line + 1 + len(table))
+        self._line += len(table)
+        return Block(self._names, self._header_lines[self._names], columns[:count], lines, 0, lines[:0], self._share)
+
+    def _irregular_blocks(self, chunk: bytes) -> Iterator[Block]:
+        groups: dict[tuple[str, ...], list[tuple[int, list[str]]]] = defaultdict(list)
+        for line, cells in self._rows(chunk):
+            key = cells[self._key] if self._key < len(cells) else ""
+            is_plain = _has_digit(key) and self._names[self._key : self._key + 1] != (key.strip(),)
+            if is_plain or self._is_data(line, [cell.strip() for cell in cells]):
+                groups[self._names].append((line, cells))
+        for names, rows in groups.items():
+            yield self._block(names, rows)
+
+    def _rows(self, chunk: bytes) -> Iterator[tuple[int, list[str]]]:
+        """Yield the rows that start in a chunk, without comments. The last row can extend into further chunks."""
+        self._queue(chunk)
+        reader = csv_reader(iter(self._next_line, None), self._delimiter)
+        while self._queued:
+            start = self._line + 1
+            if self._queued[0].startswith("#") and self._is_comment(self._queued[0]):
+                self._next_line()
+                continue
+            try:
+                cells = next(reader)
+            except (csv.Error, EOFError):
+                raise self._open_quote(start) from None
+            if self._line > start and any(map(self._contains_row, cells)):
+                raise self._open_quote(start)
+            yield start, cells
+
+    def _queue(self, chunk: bytes) -> None:
+        self._queued.extend(io.StringIO(chunk.decode(errors="replace"), newline=""))
+
+    def _next_line(self) -> str:
+        if not self._queued:
+            chunk, self._share = next(self._chunks, (b"", 1.0))
+            if not chunk:
+                raise EOFError
+            self._queue(chunk)
+        self._line += 1
+        return self._queued.popleft()
+
+    def _is_comment(self, line: str) -> bool:
+        """Return whether a line that starts with # is a comment. The first cell of a data row can also start with #."""
+        cells = next(csv_reader([line], self._delimiter))
+        return not self._key or len(cells) < len(self._names) or not is_value(cells[self._key].strip())
+
+    def _contains_row(self, cell: str) -> bool:
+        """Return whether a quoted cell has swallowed data rows, as it does after a stray quote."""
+        lines = [line.split(None if self._delimiter == " " else self._delimiter) for line in cell.splitlines()[1:]]
+        return any(len(cells) == len(self._names) > self._key and _is_time(cells[self._key]) for cells in lines)
+
+    def _open_quote(self, line: int) -> SourceError:
+        return SourceError(
+            f"{self._path}:{line}: a quote in this row is not closed, so the following rows would become part of one "
+            "cell. Remove the quote or close it."
+        )
+
+    def _is_data(self, line: int, cells: list[str]) -> bool:
+        """Classify a row without a digit in its key column. If it is a header, use its names from here on."""
+        names = header_names(cells)
+        names = self._names if names == header_names(self._names) and any(names) else names
+        if not names or tuple(cells) in self._subheaders:
+            return False
+        times = [position for position, name in enumerate(names) if is_time_name(name) or name in self._key_name()]
+        is_header = names in self._header_lines or (
+            times and sum(map(bool, names)) > 1 and not any(map(_is_time, names))
+        )
+        if not is_header or (names not in self._header_lines and all(map(is_value, filter(None, names[1:])))):
+            return True
+        self._header_lines.setdefault(names, line)
+        if names != self._names:
+            self._names, self._key = names, self._key if self._key in times or not times else times[0]
+        return False
+
+    def _key_name(self) -> Sequence[str]:
+        return [name for name in self._names[self._key : self._key + 1] if name]
+
+    def _block(self, names: tuple[str, ...], rows: list[tuple[int, list[str]]]) -> Block:
+        width, short_rows = len(names), 0
+        kept, lines, long_lines = [], [], []
+        for line, cells in rows:
+            if len(cells) > width and any(map(str.strip, cells[width:])):
+                long_lines.append(line)
+                continue
+            if len(cells) != width:
+                short_rows += len(cells) < width
+                cells = (cells + [""] * width)[:width]
+            kept.append(cells)
+            lines.append(line)
+        strings = zip(*kept, strict=True) if kept else [()] * width
+        columns = [pc.utf8_trim_whitespace(pa.array(cells, pa.string())) for cells in strings]
+        numbers = np.array(lines, np.int64), np.array(long_lines, np.int64)
+        return Block(names, self._header_lines[names], columns, numbers[0], short_rows, numbers[1], self._share)
+
+
+def _has_wrapped_rows(head: bytes) -> bool:
+    """Return whether each row is one quoted cell, as it is after a spreadsheet opened it with the wrong delimiter."""
+    lines = head.splitlines()[1:100]
+    return 2 * sum(b"," in line and bool(_WRAPPED_ROW.fullmatch(line)) for line in lines) > len(lines)
+
+
+def _is_time(cell: str) -> bool:
+    return is_value(cell.strip()) and len(cell.strip()) >= 8
+
+
+def _encoding(path: Path) -> str:
+    """Return UTF-8 if the whole file is valid UTF-8; otherwise the Windows encoding for Western languages."""
+    decoder = codecs.getincrementaldecoder("utf-8")()
+    with open_text(path) as text:
+        try:
+            while piece := text.read():
+                decoder.decode(piece)
+        except UnicodeDecodeError:
+            return WINDOWS
+    return "utf-8"

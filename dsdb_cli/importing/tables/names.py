@@ -1,0 +1,61 @@
+"""Matches the column names on the command line with the columns of a table. Pure."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable, Sequence
+
+from dsdb_cli.importing.source import SourceError
+
+
+def find_columns(names: Sequence[str], wanted: Sequence[str]) -> tuple[list[int], list[str]]:
+    """Return the positions of the wanted columns, and the wanted names that do not exist.
+
+    ``wanted`` is a list that was split at commas, so consecutive entries can form one name that contains commas.
+    An exact match takes precedence over a match that ignores case.
+    """
+    found, unknown, start = [], [], 0
+    while start < len(wanted):
+        for stop in range(len(wanted), start, -1):
+            position = _position(names, ",".join(wanted[start:stop]))
+            if position is not None:
+                found.append(position)
+                start = stop
+                break
+        else:
+            unknown.append(wanted[start].strip())
+            start += 1
+    return found, unknown
+
+
+def require_columns(file: object, flag: str, names: Sequence[str], wanted: Sequence[str]) -> list[int]:
+    """Return the positions of the columns that a flag lists. Raises SourceError if one does not exist."""
+    found, unknown = find_columns(names, wanted)
+    if unknown:
+        raise SourceError(f'{file} has no column "{unknown[0]}" for {flag}. Its columns are: {", ".join(names)}.')
+    return found
+
+
+def unused_name(name: str, taken: Iterable[str]) -> str:
+    """Return ``name``, with a numeric suffix if it is taken."""
+    used, candidate, number = set(taken), name, 1
+    while candidate in used:
+        number += 1
+        candidate = f"{name}_{number}"
+    return candidate
+
+
+def flag_value(names: Iterable[str]) -> str:
+    """Return a list of columns as it is typed in a shell."""
+    return shlex.quote(",".join(names))
+
+
+def _position(names: Sequence[str], wanted: str) -> int | None:
+    if wanted in names:
+        return names.index(wanted)
+    loose = [_loose(name) for name in names]
+    return loose.index(_loose(wanted)) if _loose(wanted) in loose else None
+
+
+def _loose(name: str) -> str:
+    return ",".join(part.strip() for part in name.casefold().split(","))

@@ -1,0 +1,1 @@
+"""Reads Parquet files that other programs have written."""

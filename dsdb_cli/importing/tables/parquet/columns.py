@@ -1,0 +1,273 @@
+"""Assigns a role to each column of a Parquet schema, and converts the columns to tags, times and fields."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Collection, Iterator
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from dsdb_cli.importing.options import SourceOptions
+from dsdb_cli.importing.reconciling.outcome import counted
+from dsdb_cli.importing.source import SourceError
+from dsdb_cli.importing.tables.arrays import to_numpy
+from dsdb_cli.importing.tables.names import find_columns, require_columns, unused_name
+from dsdb_cli.importing.tables.times.columns import TimeColumnFinder, TimeColumns, named_time_columns
+from dsdb_cli.importing.tables.times.parts import Times
+from dsdb_cli.importing.tables.times.strings import TimeStrings
+from dsdbd.model.timestamps import MAX_TIME_NS, PRECISION_NS
+
+_TYPES = {"float": pa.float64(), "integer": pa.int64(), "string": pa.string(), "boolean": pa.bool_()}
+_PANDAS_INDEX = re.compile(r"__index_level_\d+__")
+_SAMPLE_ROWS = 2_000
+
+
+def flattened(batch: Any) -> Any:
+    """Return a batch in which the members of structs are columns, such as ``position.lat``, with unique names."""
+    names: list[str] = []
+    arrays = []
+    pending = list(zip(batch.schema.names, batch.columns, strict=True))[::-1]
+    while pending:
+        name, values = pending.pop()
+        if isinstance(values, pa.ExtensionArray):
+            pending.append((name, values.storage))
+        elif pa.types.is_struct(values.type):
+            members = zip(values.type, values.flatten(), strict=True)
+            pending += [(f"{name}.{member.name}", own) for member, own in members][::-1]
+        else:
+            names.append(unused_name(name, names) if name in names else name)
+            arrays.append(values)
+    return pa.RecordBatch.from_arrays(arrays, names)
+
+
+class ParquetColumns:
+    """The columns of the files that have one schema. Call ``examine`` with all batches, and then ``check``.
+
+    Attributes:
+        path: The first file with this schema.
+        tags: The key of each column that is a tag.
+        fields: The key of each column that is a field.
+        string_tags: The tags that can be read as dictionaries without a conversion.
+        key_columns: The top-level columns that contain the time and the tags.
+        examined: The top-level columns whose values determine how they are converted.
+
+    """
+
+    def __init__(self, path: Path, file: Any, options: SourceOptions, partition_tags: Collection[str]) -> None:
+        self.path = path
+        self._options = options
+        schema = file.schema_arrow
+        empty = pa.RecordBatch.from_pylist([], schema=schema)
+        sample = flattened(next(file.iter_batches(_SAMPLE_ROWS), empty))
+        self._types = dict(zip(sample.schema.names, sample.schema.types, strict=True))
+        self._time, self._time_names = self._find_time(sample)
+        is_typed = len(self._time_names) == 1 and _is_moment(self._types[self._time_names[0]])
+        self._strings = None if is_typed else TimeStrings(options.table, options.precision)
+        self._findings: Counter[tuple[str, str]] = Counter()
+        self._rows = 0
+        self.tags: dict[str, str] = {}
+        self.fields: dict[str, str] = {}
+        self._omitted: dict[str, str] = {}
+        self._assign_roles([tag for tag in options.tags if tag not in partition_tags or tag in self._types])
+        doubtful = [name for name in (*self.tags, *self.fields) if self._depends_on_values(name)]
+        self.string_tags = [name for name in self.tags if name in schema.names and self._types[name] == pa.string()]
+        self.key_columns = _top_level(schema, [*self._time_names, *self.tags])
+        self.examined = _top_level(schema, doubtful if is_typed else [*self._time_names, *doubtful])
+
+    def _find_time(self, sample: Any) -> tuple[TimeColumns, list[str]]:
+        """Return how the time columns are joined, counting positions among them, and their names."""
+        table = self._options.table
+        names = [name for name, kind in self._types.items() if _field_type(kind) not in ("", "binary")]
+        typed = [position for position, name in enumerate(names) if _is_moment(self._types[name])]
+        named = [position for position in named_time_columns(names) if position in typed] or typed
+        if named and not table.time and pa.types.is_timestamp(self._types[names[named[0]]]):
+            return TimeColumns(((0, "date"),)), [names[named[0]]]
+        cells = [_time_strings(sample.column(name)) for name in names]
+        finder = TimeColumnFinder(names, cells, [False] * len(names)) if names else None
+        found = None
+        if finder and table.time:
+            positions = require_columns(self.path, "-time", names, table.time.split(","))
+            found = finder.given(positions, has_format=bool(table.time_format))
+        elif finder:
+            found = finder.find() or (TimeColumns(((named[0], "date"),)) if named else None)
+        if found is None:
+            raise SourceError(f"{self.path} has no column of times. Select one with -time: {', '.join(names)}.")
+        parts = tuple((index, role) for index, (_, role) in enumerate(found.parts))
+        return TimeColumns(parts), [names[position] for position in found.positions]
+
+    def _assign_roles(self, tags: list[str]) -> None:
+        names = list(self._types)
+        wanted = {names[position] for position in require_columns(self.path, "-tags", names, tags)}
+        for name, kind in self._types.items():
+            key = (
+                unused_name(name.rstrip("\\") or "column", ["time", *names])
+                if name in ("time", "") or name[-1] == "\\"
+                else name
+            )
+            if name in self._time_names:
+                continue
+            if not _field_type(kind):
+                self._omitted[name] = (
+                    f"{kind} cannot be stored in a field" if not pa.types.is_null(kind) else "no values"
+                )
+            elif name in wanted or (pa.types.is_dictionary(kind) and not self._options.tags and not self._wanted(name)):
+                self.tags[name] = key
+            elif _PANDAS_INDEX.fullmatch(name) and pa.types.is_integer(kind) and not self._wanted(name):
+                self._omitted[name] = "row index"
+            else:
+                self.fields[name] = key
+
+    def _wanted(self, name: str) -> str:
+        types = self._options.table.types
+        return types.get(name) or next((kind for key, kind in types.items() if find_columns([name], [key])[0]), "")
+
+    def _depends_on_values(self, name: str) -> bool:
+        kind = self._types[name]
+        return _field_type(kind) in ("binary", "float") or kind == pa.uint64() or bool(self._wanted(name))
+
+    def examine(self, batch: Any) -> None:
+        """Examine a batch that has the ``examined`` columns. Raises SourceError if -types cannot be applied."""
+        self._rows += len(batch)
+        if self._strings is not None:
+            self._strings.add(self._time_cells(batch))
+        for name in filter(self._depends_on_values, set(batch.schema.names) & {*self.tags, *self.fields}):
+            values = _decoded(batch.column(name))
+            if _field_type(values.type) == "binary":
+                self._findings[name, "not UTF-8"] += not _can_cast(values, pa.string())
+            elif values.type == pa.uint64():
+                self._findings[name, "too large"] += not _can_cast(values, pa.int64())
+            elif pa.types.is_floating(values.type):
+                self._findings[name, "not finite"] += pc.sum(
+                    pc.invert(pc.is_finite(values.cast(pa.float64()))), min_count=0
+                ).as_py()
+            if self._wanted(name) and name in self.fields:
+                try:
+                    self._field(name, values)
+                except pa.ArrowException as error:
+                    raise SourceError(f"{self.path}: column {name} cannot be {self._wanted(name)}: {error}") from error
+
+    def check(self) -> None:
+        """Raise SourceError if the times can be read in two ways."""
+        if self._strings is not None and self._rows and (problem := self._strings.problem()):
+            raise SourceError(f"{self.path}: the time column {' + '.join(self._time_names)} {problem}.")
+
+    def describe(self) -> Iterator[str]:
+        """Yield one line for each column."""
+        if self._strings is None:
+            form, is_local = "", getattr(self._types[self._time_names[0]], "tz", None) is None
+        else:
+            form, is_local = f", {self._strings.description()}" if self._rows else "", self._strings.has_local_times
+        zone = f", in {self._options.table.zone or 'UTC'}" if is_local else ""
+        yield f"  {' + '.join(self._time_names)}: time{form}{zone}"
+        for name, key in (self.tags | self.fields).items():
+            parts = ["tag" if name in self.tags else self._kind(name)]
+            if self._findings[name, "not UTF-8"]:
+                parts.append("in hexadecimal because it is not UTF-8")
+            if self._findings[name, "too large"] and parts[0] == "float":
+                parts.append("rounded because some values do not fit in a signed 64-bit integer")
+            if count := self._findings[name, "not finite"]:
+                parts.append(f"{counted(count, 'cell')} read as missing (NaN or infinite)")
+            yield f"  {key}: {', '.join(parts)}" + (f', renamed from "{name}"' if key != name else "")
+        for name, reason in self._omitted.items():
+            yield f"  {name}: {reason}, not imported"
+
+    def _time_cells(self, batch: Any) -> Any:
+        return self._time.cells([_time_strings(batch.column(name)) for name in self._time_names])
+
+    def times(self, batch: Any) -> Times:
+        """Return the times of a batch."""
+        if self._strings is not None:
+            return self._strings.convert(self._time_cells(batch))
+        values = batch.column(self._time_names[0])
+        values = values.cast(pa.timestamp("ms")) if pa.types.is_date(values.type) else values
+        unit_ns, numbers = PRECISION_NS[values.type.unit], to_numpy(values.cast(pa.int64()).fill_null(0))
+        limit = MAX_TIME_NS // unit_ns
+        is_valid = to_numpy(values.is_valid()) & (numbers <= limit) & (numbers >= -limit)
+        return Times(numbers * unit_ns, is_valid, np.full(len(values), values.type.tz is None))
+
+    def tag_values(self, batch: Any) -> dict[str, Any]:
+        """Return the tags of a batch."""
+        tags = {key: (name, batch.column(name)) for name, key in self.tags.items()}
+        return {
+            key: one if name in self.string_tags else self._strings_of(name, one) for key, (name, one) in tags.items()
+        }
+
+    def field_values(self, batch: Any) -> dict[str, Any]:
+        """Return the fields of a batch."""
+        return {key: self._field(name, _decoded(batch.column(name))) for name, key in self.fields.items()}
+
+    def _kind(self, name: str) -> str:
+        natural = "float" if self._findings[name, "too large"] else _field_type(self._types[name])
+        return self._wanted(name) or natural.replace("binary", "string")
+
+    def _field(self, name: str, values: Any) -> Any:
+        kind, missing = self._kind(name), self._options.table.missing
+        if missing:
+            is_missing = pc.is_in(self._strings_of(name, values), pa.array(missing))
+            values = values.take(pc.if_else(is_missing, None, pa.array(np.arange(len(values)))))
+        if kind == "string":
+            return self._strings_of(name, values)
+        if pa.types.is_decimal(values.type) and kind == "float":
+            values = values.cast(pa.string())  # Arrow's direct conversion is not correctly rounded.
+        elif pa.types.is_floating(values.type):
+            values = values.cast(pa.float64())
+            values = pc.if_else(pc.is_finite(values), values, None)
+        values = values.cast(_TYPES[kind], safe=not (kind == "float" and pa.types.is_integer(values.type)))
+        return pc.if_else(pc.is_finite(values), values, None) if kind == "float" and self._wanted(name) else values
+
+    def _strings_of(self, name: str, values: Any) -> Any:
+        if self._findings[name, "not UTF-8"]:
+            return pa.array([None if one is None else one.hex() for one in values.to_pylist()], pa.string())
+        return _decoded(values).cast(pa.string())
+
+
+def _top_level(schema: Any, names: Collection[str]) -> list[str]:
+    """Return the columns of a schema that contain the given flattened columns."""
+    return [top for top in dict.fromkeys(schema.names) if any(name.startswith(top) for name in names)]
+
+
+def _decoded(values: Any) -> Any:
+    return values.dictionary_decode() if pa.types.is_dictionary(values.type) else values
+
+
+def _can_cast(values: Any, kind: Any) -> bool:
+    try:
+        values.cast(kind)
+    except pa.ArrowInvalid:
+        return False
+    return True
+
+
+def _is_moment(kind: Any) -> bool:
+    return bool(pa.types.is_timestamp(kind) or pa.types.is_date(kind))
+
+
+def _time_strings(values: Any) -> Any:
+    """Return a column as the strings that a CSV file would have."""
+    values = _decoded(values)
+    if pa.types.is_floating(values.type):
+        # Arrow writes large floats with an exponent.
+        texts = [None if one is None else np.format_float_positional(one, trim="-") for one in values.to_pylist()]
+        values = pa.array(texts, pa.string())
+    return values.cast(pa.string()).fill_null("")
+
+
+def _field_type(arrow_type: Any) -> str:
+    """Return the field type for an Arrow type, ``binary`` for bytes, or an empty string if no field can store it."""
+    kind = arrow_type.value_type if pa.types.is_dictionary(arrow_type) else arrow_type
+    types = pa.types
+    if types.is_integer(kind):
+        return "integer"
+    if types.is_floating(kind) or types.is_decimal(kind):
+        return "float"
+    if types.is_boolean(kind):
+        return "boolean"
+    if types.is_string(kind) or types.is_large_string(kind) or types.is_string_view(kind) or types.is_temporal(kind):
+        return "string"
+    binary = (types.is_binary, types.is_large_binary, types.is_binary_view, types.is_fixed_size_binary)
+    return "binary" if any(test(kind) for test in binary) else ""

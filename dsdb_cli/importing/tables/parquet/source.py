@@ -1,0 +1,134 @@
+"""Reads a Parquet file, or a directory of Parquet files whose paths may contain tags (``city=Ulm/``)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+from urllib.parse import unquote
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from dsdb_cli.importing.kinds import Input
+from dsdb_cli.importing.options import SourceOptions
+from dsdb_cli.importing.source import Mistake, SourceError
+from dsdb_cli.importing.tables.parquet.columns import ParquetColumns, flattened
+from dsdb_cli.importing.tables.rows import Rows, rejected_rows
+from dsdb_cli.importing.tables.table_source import TableSource
+
+_MAGIC = b"PAR1"
+_BATCH_CELLS = 150_000
+
+
+def recognise(found: Input) -> bool:
+    """Return whether the input is a Parquet file or a directory that contains one."""
+    if found.path is None or not found.path.is_dir():
+        return found.raw.startswith(_MAGIC)
+    return any(path.is_file() for path in found.path.rglob("*.parquet"))
+
+
+def open_source(found: Input, options: SourceOptions) -> TableSource:
+    """Return the source for a Parquet file or directory."""
+    path = found.path
+    assert path is not None
+    return TableSource(path, options, lambda: ParquetTable(path, options))
+
+
+class ParquetTable:
+    """All Parquet files of one source. The files may have different columns."""
+
+    def __init__(self, root: Path, options: SourceOptions) -> None:
+        self._root = root
+        self._measurement = options.measurement or root.resolve().name.partition(".")[0] or root.name
+        files = sorted(path for path in root.rglob("*") if path.is_file()) if root.is_dir() else [root]
+        # Spark and Hadoop start the names of checksums, markers and unfinished files with a dot or an underscore.
+        visible = [path for path in files if not any(part[0] in "._" and "=" not in part for part in self._parts(path))]
+        self._files: dict[Path, ParquetColumns] = {}
+        self._other_files = [path for path in visible if not _is_parquet(path)]
+        by_schema: dict[str, ParquetColumns] = {}
+        for path in filter(_is_parquet, visible):
+            with _opened(path) as file:
+                key = file.schema_arrow.to_string(show_schema_metadata=False)
+                if key not in by_schema:
+                    by_schema[key] = ParquetColumns(path, file, options, self._partition_tags(path))
+                self._files[path] = columns = by_schema[key]
+                for batch in _batches(file, columns.examined) if columns.examined else ():
+                    columns.examine(batch)
+        self._schemas = list(by_schema.values())
+        if not self._schemas:
+            raise SourceError(f"{root} contains only hidden Parquet files. Specify the files themselves.")
+        for columns in self._schemas:
+            columns.check()
+        self.zone = options.table.zone
+        self.tags: Sequence[str] = list(dict.fromkeys(key for columns in self._schemas for key in columns.tags))
+
+    def _parts(self, path: Path) -> tuple[str, ...]:
+        return path.relative_to(self._root).parts
+
+    def _partition_tags(self, path: Path) -> dict[str, str]:
+        directories = (self._root.name, *self._parts(path))[:-1]
+        pairs = (part.partition("=") for part in directories)
+        return {
+            key: unquote(value) for key, sign, value in pairs if key and sign and value != "__HIVE_DEFAULT_PARTITION__"
+        }
+
+    def can_be_tag(self, field: str) -> bool:
+        """Return whether a field is a column."""
+        return any(field in columns.fields for columns in self._schemas)
+
+    def notes(self) -> Iterator[str]:
+        """Describe the columns, and list the files that are not read."""
+        from_paths = dict.fromkeys(key for path in self._files for key in self._partition_tags(path))
+        for columns in self._schemas:
+            title = (
+                f"{self._root if len(self._schemas) == 1 else columns.path}: Parquet, measurement {self._measurement}"
+            )
+            yield "\n".join(
+                [title, *columns.describe(), *(f"  {key}: tag, from directory names" for key in from_paths)]
+            )
+        if self._other_files:
+            first, count = self._other_files[0], len(self._other_files)
+            yield f"{first}{f' and {count - 1:,} more files' if count > 1 else ''}: not Parquet, not imported."
+
+    def rows(self, *, with_fields: bool) -> Iterator[Rows | Mistake]:
+        """Yield the rows that have a valid time, and reject the other rows."""
+        for done, (path, columns) in enumerate(self._files.items()):
+            prefix, start = f"{path}, row ", 1
+            with _opened(path, columns.string_tags) as file:
+                for batch in _batches(file, None if with_fields else columns.key_columns):
+                    count = len(batch)
+                    numbers = np.arange(start, start + count)
+                    start += count
+                    time_ns, is_valid, is_local = columns.times(batch)
+                    yield from rejected_rows(prefix, numbers[~is_valid], "the row has no valid time")
+                    tags = {key: pa.repeat(value, count) for key, value in self._partition_tags(path).items()}
+                    tags |= columns.tag_values(batch)
+                    fields = columns.field_values(batch) if with_fields else {}
+                    share = (done + (start - 1) / file.metadata.num_rows) / len(self._files)
+                    rows = Rows(self._measurement, tags, time_ns, fields, is_local, prefix, numbers, share)
+                    yield rows.filter(is_valid)
+
+
+def _is_parquet(path: Path) -> bool:
+    with path.open("rb") as file:
+        return path.suffix == ".parquet" or file.read(len(_MAGIC)) == _MAGIC
+
+
+@contextmanager
+def _opened(path: Path, dictionaries: Sequence[str] = ()) -> Iterator[Any]:
+    try:
+        with pq.ParquetFile(path, read_dictionary=dictionaries) as file:
+            yield file
+    except (pa.ArrowException, OSError) as error:
+        raise SourceError(f"{path} cannot be read: {error}") from error
+
+
+def _batches(file: Any, columns: list[str] | None) -> Iterator[Any]:
+    """Yield flattened batches. Their size depends only on the file, so that every pass has the same batches."""
+    rows = max(256, _BATCH_CELLS // file.metadata.num_columns)
+    for batch in file.iter_batches(rows, columns=columns):
+        if len(batch):
+            yield flattened(batch)

@@ -1,0 +1,113 @@
+"""Checks a whole table, and then converts its rows into batches of points."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from dsdb_cli.importing.implausible_times import implausible_time
+from dsdb_cli.importing.options import SourceOptions
+from dsdb_cli.importing.reconciling.key_file import KeyFile
+from dsdb_cli.importing.source import (
+    OUTSIDE_TIME_RANGE,
+    WITHOUT_VALUES,
+    Item,
+    NoDatabase,
+    Note,
+    Points,
+    Skipped,
+)
+from dsdb_cli.importing.tables.overwrites import Overwrites
+from dsdb_cli.importing.tables.rows import Rows, Table
+from dsdb_cli.importing.tables.times.zones import LocalTimes
+from dsdb_cli.output.table_points import lines_of, tag_text
+
+
+class TableSource:
+    """The source for any table. A position is the number of batches of rows that have been read."""
+
+    def __init__(self, path: Path, options: SourceOptions, open_table: Callable[[], Table]) -> None:
+        self._path = path
+        self._options = options
+        self._open_table = open_table
+        self._checked: tuple[Table, LocalTimes] | None = None
+        self._warnings: dict[str, str] = {}
+        self._has_duplicates = False
+
+    def read(self, after: str = "") -> Iterator[Item]:
+        """Yield the description of the table, and then its points. Raises SourceError before the first point."""
+        if not self._options.database:
+            raise NoDatabase(self._path)
+        if self._checked is None:
+            table = self._open_table()
+            local_times = LocalTimes(table.zone, lambda: table.rows(with_fields=False))
+            self._check(table, local_times)
+            self._checked = table, local_times
+            warnings = [*local_times.warnings, *self._warnings.values()]
+            yield from map(Note, [*table.notes(), *(f"{self._path}: warning: {text}" for text in warnings)])
+        table, local_times = self._checked
+        done, number = int(after or 0), 0
+        for item in table.rows(with_fields=True):
+            if number >= done:
+                yield from self._items(local_times.to_utc(item), number + 1) if isinstance(item, Rows) else (item,)
+            number += isinstance(item, Rows)
+
+    def _check(self, table: Table, local_times: LocalTimes) -> None:
+        """Collect warnings about times and tags. Raises SourceError if rows would overwrite each other."""
+
+        def rows(*, with_fields: bool = True) -> Iterator[Rows]:
+            for item in table.rows(with_fields=with_fields):
+                if isinstance(item, Rows):
+                    yield self._in_range(local_times.to_utc(item))
+
+        with KeyFile() as keys:
+            for some in rows(with_fields=False):
+                self._collect_warnings(some)
+                keys.add(some.keys())
+            overwrites = Overwrites(keys)
+        self._has_duplicates = overwrites.has_duplicates
+        if self._has_duplicates and not self._options.table.keeps_last:
+            overwrites.reject(table, rows)
+
+    def _collect_warnings(self, rows: Rows) -> None:
+        if "time" not in self._warnings and (found := implausible_time(rows.times, self._options.now_ns)):
+            place = f"{rows.prefix}{rows.numbers[(rows.times == found[0]).argmax()]}"
+            self._warnings["time"] = f"{found[1]} ({place}). If it is misread, use -precision, -time or -time-format."
+        for key, values in rows.tags.items():
+            for value in pc.unique(values).cast(pa.string()).drop_null().to_pylist():
+                if tag_text(value) != value:
+                    self._warnings[f"tag {key}"] = (
+                        f"a tag value cannot contain a line break or end with a backslash. In column {key}, line "
+                        "breaks become spaces and trailing backslashes are removed."
+                    )
+
+    def _in_range(self, rows: Rows) -> Rows:
+        options = self._options
+        if options.all_times:
+            return rows
+        return rows.filter((rows.times >= options.since_ns) & (rows.times <= options.to_ns))
+
+    def _items(self, rows: Rows, position: int) -> Iterator[Item]:
+        inside = self._in_range(rows)
+        if len(inside) < len(rows):
+            yield Skipped(OUTSIDE_TIME_RANGE, len(rows) - len(inside))
+        filled = inside.filter(inside.have_values())
+        if len(filled) < len(inside):
+            yield Skipped(WITHOUT_VALUES, len(inside) - len(filled))
+        if len(filled):
+            points = filled.points()
+            body, count = lines_of(points)
+            assert count == len(filled)
+            yield Points(
+                self._options.database,
+                self._options.retention_policy,
+                body,
+                count,
+                str(position),
+                read=rows.share,
+                ordered=self._has_duplicates,
+                parsed=[points],
+            )

@@ -1,0 +1,90 @@
+"""Determines what a column of numeric times means, and converts it. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import Any
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from dsdb_cli.importing.implausible_times import MODERN_EPOCHS
+from dsdb_cli.importing.tables.arrays import integers, to_numpy
+from dsdbd.model.columns import Bools, Int64s
+from dsdbd.model.timestamps import MAX_TIME_NS, PRECISION_NS
+
+NUMBER = r"^[+-]?\d{1,19}(?:[.,]\d+)?$"
+EXCEL = "excel"
+UNIT_NAMES = {"s": "seconds", "ms": "milliseconds", "u": "microseconds", "ns": "nanoseconds"}
+_UNIT_BOUNDS = (10**8, 10**11, 10**14, 10**17)
+"""The smallest number that is read in each unit. Each one is a time in March 1973."""
+_EXCEL_DAYS = (20_000, 80_000)
+_EXCEL_EPOCH_DAYS = 25_569
+_DAY_MS = 86_400_000
+
+
+@dataclass(slots=True)
+class Magnitudes:
+    """The magnitudes of all numbers in a time column."""
+
+    by_unit: Counter[str] = field(default_factory=Counter)
+    count: int = 0
+    modern: int = 0
+    excel_days: int = 0
+
+    def add(self, numbers: npt.NDArray[np.float64]) -> None:
+        """Include some numbers."""
+        counts = np.bincount(np.searchsorted(_UNIT_BOUNDS, np.abs(numbers), "right"), minlength=5)
+        self.by_unit.update({unit: count for unit, count in zip(UNIT_NAMES, counts[1:].tolist(), strict=True) if count})
+        self.count += len(numbers)
+        self.modern += sum(int(((numbers >= low) & (numbers < high)).sum()) for low, high in MODERN_EPOCHS.values())
+        self.excel_days += int(((numbers >= _EXCEL_DAYS[0]) & (numbers <= _EXCEL_DAYS[1])).sum())
+
+    def units(self) -> list[str]:
+        """Return the unit of the numbers, or no unit if their magnitude does not show it.
+
+        There are several units only if every number is a time in this century in one of them.
+        """
+        if self.modern == self.count:
+            return [unit for unit in UNIT_NAMES if unit in self.by_unit]
+        return [unit for unit, count in self.by_unit.most_common(1) if 2 * count > self.count]
+
+    def problem(self) -> str:
+        """Return why the unit is unknown, and the flag that specifies it; an empty string if the unit is known."""
+        if self.units():
+            return ""
+        if self.excel_days == self.count:
+            return "contains numbers that may be the day numbers of a spreadsheet. If they are, use -time-format excel"
+        return (
+            "contains numbers that do not show their unit. If they count from 1970, use -precision s, ms, u or ns; "
+            "if they are dates, use -time-format, as in -time-format %d%m%Y"
+        )
+
+
+def split_number(cells: Any) -> tuple[Int64s, Int64s, Bools]:
+    """Return the integer part and the billionths of strings that match NUMBER, and which of them fit in 64 bits."""
+    try:
+        return to_numpy(cells.cast(pa.int64())), np.zeros(len(cells), np.int64), np.ones(len(cells), np.bool_)
+    except pa.ArrowInvalid:
+        parts = pc.extract_regex(cells, r"^[+-]?(?P<whole>\d+)[.,]?(?P<fraction>\d{0,9})")
+    whole = to_numpy(parts.field("whole").cast(pa.uint64()))
+    fraction = integers(pc.utf8_rpad(parts.field("fraction"), 9, "0"))
+    sign = np.where(to_numpy(pc.starts_with(cells, "-")), -1, 1)
+    return sign * whole.astype(np.int64), sign * fraction, whole <= MAX_TIME_NS
+
+
+def epoch_times(whole: Int64s, billionths: Int64s, units: list[str]) -> tuple[Int64s, Bools]:
+    """Return nanoseconds since 1970, and which of them are in the supported range."""
+    if units == [EXCEL]:
+        # Spreadsheets keep times to the millisecond.
+        milliseconds = (whole - _EXCEL_EPOCH_DAYS) * _DAY_MS + (billionths * _DAY_MS + 10**9 // 2) // 10**9
+        return milliseconds * 10**6, (whole > 60) & (whole < _EXCEL_EPOCH_DAYS + MAX_TIME_NS // 10**6 // _DAY_MS)
+    unit_ns = np.full(len(whole), PRECISION_NS[units[0]], np.int64)
+    for unit in units[1:]:
+        unit_ns[whole >= MODERN_EPOCHS[unit][0]] = PRECISION_NS[unit]
+    seconds, rest_ns = np.divmod(unit_ns, 10**9)
+    limit = MAX_TIME_NS // unit_ns
+    return whole * unit_ns + billionths * seconds + billionths * rest_ns // 10**9, (whole < limit) & (whole > -limit)

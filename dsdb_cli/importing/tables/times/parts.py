@@ -1,0 +1,96 @@
+"""Computes timestamps from the groups that a pattern has captured. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from dsdb_cli.importing.tables.arrays import integers, matches, to_numpy
+from dsdb_cli.importing.tables.times.patterns import MONTHS, ZONE_HOURS
+from dsdb_cli.importing.tables.times.zones import fixed_offset_s
+from dsdbd.model.columns import Bools, Int64s
+
+_FIRST_SHORT_YEAR = 1950
+"""A year with two digits is one of the hundred years that start here."""
+
+
+class Times(NamedTuple):
+    """Converted cells: their nanoseconds, which of them are valid, and which of them have no time zone."""
+
+    time_ns: Int64s
+    is_valid: Bools
+    is_local: Bools
+
+
+def zone_offset_s(zone: str) -> int | None:
+    """Return the UTC offset of the zone in a cell, or None if the cell has no zone or an ambiguous abbreviation."""
+    if zone.upper() in ZONE_HOURS:
+        return ZONE_HOURS[zone.upper()] * 3_600
+    return fixed_offset_s(zone.strip()) if zone else None
+
+
+def times_of_parts(parts: Mapping[str, Any]) -> Times:
+    """Convert string arrays that are named as the groups in ``patterns``."""
+    count = len(parts["year"])
+
+    def number(name: str, default: int = 0) -> Int64s:
+        if name not in parts:
+            return np.full(count, default, np.int64)
+        return np.where(to_numpy(pc.equal(parts[name], "")), default, integers(parts[name]))
+
+    year, month, day = number("year"), number("month", 1), number("day", 1)
+    year = np.where(to_numpy(pc.binary_length(parts["year"])) <= 2, _full_year(year), year)
+    if "month_name" in parts:
+        month = _by_value(parts["month_name"], _month_number)
+    if "quarter" in parts:
+        month = 3 * number("quarter") - 2
+    months = (year - 1970).astype("M8[Y]").astype("M8[M]") + (month - 1)
+    days = months.astype("M8[D]") + (number("day_of_year") if "day_of_year" in parts else day) - 1
+    period = "M8[Y]" if "day_of_year" in parts else "M8[M]"
+    is_valid = (month >= 1) & (month <= 12) & (days.astype(period) == months.astype(period))
+    is_valid &= (year >= 1678) & (year < 2262)
+    hour, minute, second = number("hour"), number("minute"), number("second")
+    if "half" in parts:
+        half = _by_value(parts["half"], lambda text: {"a": 0, "p": 12}.get(text[:1].lower(), -1))
+        is_valid &= (half != 0) | (hour <= 12)
+        hour = np.where(half < 0, hour, hour % 12 + half)
+    # 24:00 is the end of a day.
+    is_valid &= ((hour < 24) | ((hour == 24) & (minute + second == 0))) & (minute < 60) & (second < 61)
+    seconds = days.astype(np.int64) * 86_400 + hour * 3_600 + minute * 60 + second
+    is_local = np.ones(count, np.bool_)
+    if "zone" in parts:
+        is_local = _by_value(parts["zone"], lambda zone: zone_offset_s(zone) is None).astype(np.bool_)
+        is_valid &= ~(is_local & matches(parts["zone"], "[0-9]"))
+        seconds -= _by_value(parts["zone"], lambda zone: zone_offset_s(zone) or 0)
+    time_ns = np.where(is_valid, seconds, 0) * 10**9
+    if "fraction" in parts:
+        time_ns += integers(pc.utf8_slice_codeunits(pc.utf8_rpad(parts["fraction"], 9, "0"), 0, 9))
+    return Times(time_ns, is_valid, is_local)
+
+
+def captured(cells: Any, pattern: str) -> tuple[dict[str, Any], Bools]:
+    """Return the groups that a pattern captures in the matching cells, and which cells match."""
+    parts = pc.extract_regex(cells, pattern)
+    is_match = to_numpy(parts.is_valid())
+    parts = parts if is_match.all() else parts.filter(pa.array(is_match))
+    return {group.name: parts.field(group.name) for group in parts.type}, is_match
+
+
+def _full_year(year: Int64s) -> Int64s:
+    return (year - _FIRST_SHORT_YEAR) % 100 + _FIRST_SHORT_YEAR
+
+
+def _month_number(name: str) -> int:
+    return next((number for number, names in enumerate(MONTHS, 1) if re.match(names, name.lower())), 0)
+
+
+def _by_value(cells: Any, convert: Callable[[str], int]) -> Int64s:
+    """Apply a function to each cell, calling it once for each distinct value."""
+    encoded = cells.dictionary_encode()
+    found: Int64s = np.array(list(map(convert, encoded.dictionary.to_pylist())), np.int64)[to_numpy(encoded.indices)]
+    return found

@@ -1,0 +1,101 @@
+"""The date and time formats that are recognized, as regular expressions with named groups. Pure."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+import pyarrow.compute as pc
+
+from dsdb_cli.importing.tables.arrays import matches, to_ascii
+
+MONTHS = (
+    "jan|jän|ene|gen", "feb|fév|fev", "mar|mär|mrz|mrt|maa", "apr|avr|abr", "may|mai|mei|mag|maj", "jun|juin|giu",
+    "jul|juil|lug", "aug|aoû|aou|ago", "sep|set", "oct|okt|ott|out", "nov", "dec|dez|déc|dic",
+)  # fmt: skip
+ZONE_HOURS = {
+    "Z": 0, "UTC": 0, "GMT": 0, "UT": 0, "WET": 0, "WEST": 1, "CET": 1, "CEST": 2, "MEZ": 1, "MESZ": 2, "EET": 2,
+    "EEST": 3, "EST": -5, "EDT": -4, "CDT": -5, "MST": -7, "MDT": -6, "PST": -8, "PDT": -7, "AKST": -9, "AKDT": -8,
+    "HST": -10, "JST": 9, "KST": 9, "AEST": 10, "AEDT": 11, "AWST": 8, "NZST": 12, "NZDT": 13,
+}  # fmt: skip
+"""Abbreviations with one common meaning. CST, BST and IST have several, and require -timezone."""
+
+_OFFSET = r"(?:UTC|GMT)? ?[+-]\d{1,2}(?::?\d\d)?"
+ZONE = rf"{_OFFSET}|[Zz]|UTC|GMT|UT|[A-Z]{{2,3}}[TZ]"
+_HALF = r"[AaPp]\.? ?[Mm]\.?"
+_SECONDS = r"(?:[:.](?P<second>\d{1,2})(?:[.,:](?P<fraction>\d+))?)?"
+_CLOCK = rf"(?:[Tt ,_:;-]+(?P<hour>\d{{1,2}})(?:[:.h](?P<minute>\d{{1,2}}){_SECONDS})?)?"
+_COMPACT_CLOCK = r"(?P<hour>\d\d)(?::?(?P<minute>\d\d)(?::?(?P<second>\d\d)(?:[.,]?(?P<fraction>\d+))?)?)?"
+_FULL_CLOCK = r"(?P<hour>\d{1,2}):(?P<minute>\d{1,2})" + _SECONDS
+_END = rf" ?(?P<half>{_HALF})?(?: ?[Uu]hr| ?h)? ?(?P<zone>{ZONE})?$"
+_MONTH_NAME = rf"(?P<month_name>(?i:{'|'.join(MONTHS)})\pL*)\.?"
+_WEEKDAY = r"(?:\pL{2,10}[.,]* +)?"
+_DAY = r"(?P<day>\d{1,2})(?:st|nd|rd|th)?"
+_YMD = r"(?P<year>\d{4})[-/.:_] ?(?P<month>\d{1,2})[-/.:_] ?(?P<day>\d{1,2})"
+
+UNORDERED_DATE = r"^(?P<a>\d{1,2})(?P<separator>[-/.]) ?(?P<b>\d{1,2})[-/.] ?(?P<c>\d{4}|\d\d)"
+UNORDERED = UNORDERED_DATE + _CLOCK + _END
+"""Dates such as 01/02/26, in which only the whole column can show the order of day, month and year."""
+COMPACT = rf"^(?P<year>(?:1[7-9]|2[01])\d\d)(?P<month>[01]\d)(?P<day>[0-3]\d)(?:[T _:-]?{_COMPACT_CLOCK})?"
+COMPACT += _END
+COMPACT_WITH_SHORT_YEAR = r"^(?P<year>\d\d)(?P<month>[01]\d)(?P<day>[0-3]\d)(?P<hour>\d\d)(?P<minute>\d\d)(?:[0-5]\d)?$"
+YEAR_OR_MONTH = r"^(?P<year>(?:1[6-9]|2[0-2])\d\d)(?P<month>0[1-9]|1[0-2])?(?:\.0+)?$"
+FORMATS = (
+    rf"^{_YMD}[T _-](?P<hour>\d\d)[_-](?P<minute>\d\d)(?:[_-](?P<second>\d\d)(?:\.(?P<fraction>\d+))?)?{_END}",
+    f"^{_YMD}{_CLOCK}{_END}",
+    UNORDERED,
+    COMPACT,
+    f"^{_YMD}[T _]{_COMPACT_CLOCK}{_END}",
+    rf"^{_WEEKDAY}{_DAY}[./ -]*{_MONTH_NAME}[,/ -]*(?P<year>\d{{4}}|\d\d){_CLOCK}{_END}",
+    rf"^{_WEEKDAY}{_MONTH_NAME}[/ -]*{_DAY}[,/ -]+(?P<year>\d{{4}}|\d\d)(?:,? at)?{_CLOCK}{_END}",
+    rf"^(?P<year>\d{{4}})[/ -]{_MONTH_NAME}(?:[/ -]{_DAY}{_CLOCK}{_END})?$",
+    rf"^{_WEEKDAY}{_MONTH_NAME} +{_DAY} {_FULL_CLOCK}(?: (?P<zone>{ZONE}))? (?P<year>\d{{4}})$",
+    rf"^{_MONTH_NAME}[,/ -]*(?P<year>\d{{4}})$",
+    r"^(?P<year>\d{4})(?:[-/]|-?[Mm])(?P<month>\d{1,2})$",
+    r"^(?P<month>\d{1,2})[-/](?P<year>\d{4})$",
+    r"^(?P<year>\d{4})[ -]?[Qq](?P<quarter>[1-4])$",
+    rf"^(?P<year>\d{{4}})-(?P<day_of_year>\d{{3}}){_CLOCK}{_END}",
+)
+CLOCK_ONLY = rf"^\d{{1,2}}:\d{{1,2}}(?::\d{{1,2}}(?:[.,:]\d+)?)? ?(?:{_HALF}|[Uu]hr)? ?(?:{ZONE})?(?: ?[-–] ?\d.*)?$"
+INTERVAL = rf"^(.*?\d:\d\d(?:\.\d+)?(?: ?{_HALF})?(?: ?(?:{ZONE}))?)(?: +[-–] +\d|/\d{{4}}-).*:\d\d.*$"
+INTERVAL_OR_OFFSET = r" (?P<hour>\d\d?):(?P<minute>\d\d) ?-(?P<end_hour>\d\d?):(?P<end_minute>\d\d)$"
+_WEEKDAY_PREFIX = r"^\pL{2,10}[.,]* +(\d+[-/.]\d+[-/.]\d)"
+_ZONE_COMMENT = r"([+-]\d\d:?\d\d|Z) ?(?:[A-Z]{3,4}|[+-]\d\d|\[\S+\]|\([\pL ]+\))$"
+
+_DIRECTIVES = {
+    "Y": r"(?P<year>\d{4})", "y": r"(?P<year>\d\d)", "m": r"(?P<month>\d{1,2})", "d": r"(?P<day>\d{1,2})",
+    "e": r" ?(?P<day>\d{1,2})", "j": r"(?P<day_of_year>\d{1,3})", "b": _MONTH_NAME, "B": _MONTH_NAME, "a": r"\pL+",
+    "A": r"\pL+", "H": r"(?P<hour>\d{1,2})", "I": r"(?P<hour>\d{1,2})", "M": r"(?P<minute>\d{1,2})",
+    "S": r"(?P<second>\d{1,2})", "f": r"(?P<fraction>\d+)", "p": f"(?P<half>{_HALF})", "z": f"(?P<zone>{ZONE})",
+    "Z": f"(?P<zone>{ZONE})", "%": "%",
+}  # fmt: skip
+
+
+def format_pattern(time_format: str) -> str:
+    """Translate a format for ``strptime``. Raises ValueError with what a valid format has."""
+    parts = []
+    for token in re.findall(r"%.?|\s+|.", time_format.replace("%F", "%Y-%m-%d").replace("%T", "%H:%M:%S")):
+        if token.startswith("%") and token[1:] not in _DIRECTIVES:
+            raise ValueError(f"only the directives {' '.join(f'%{letter}' for letter in _DIRECTIVES)}")
+        parts.append(_DIRECTIVES[token[1:]] if token[0] == "%" else " +" if token.isspace() else re.escape(token))
+    pattern = f"^{''.join(parts)}$"
+    groups = re.findall(r"\?P<(\w+)>", pattern)
+    if "year" not in groups or len(set(groups)) < len(groups):
+        raise ValueError("excel, or a format with %Y or %y in which no directive occurs twice")
+    return pattern
+
+
+def simplified(cells: Any) -> Any:
+    """Remove what does not affect a time: weekdays, extra spaces, names after an offset and the end of an interval."""
+    cells = pc.replace_substring_regex(to_ascii(cells), r"\s+", " ")
+    for pattern in (_WEEKDAY_PREFIX, _ZONE_COMMENT, INTERVAL):
+        cells = pc.replace_substring_regex(cells, pattern, r"\1")
+    return cells
+
+
+def are_dates(cells: Any) -> Any:
+    """Return which cells have one of the recognized formats."""
+    return matches(simplified(cells), _ANY_FORMAT)
+
+
+_ANY_FORMAT = "|".join(re.sub(r"\?P<\w+>", "?:", pattern) for pattern in FORMATS)

@@ -1,0 +1,191 @@
+"""The time of each row is found and converted, or the import stops and names the flag that resolves it."""
+
+import random
+from datetime import UTC, datetime, timedelta
+from zoneinfo import ZoneInfo
+
+import pyarrow as pa
+import pytest
+
+from dsdb_cli.importing.source import SourceError
+from dsdb_cli.importing.tables.options import TableOptions
+from dsdb_cli.importing.tables.times.strings import TimeStrings
+from tests.cli.importing.tables.reading import read_text
+
+
+def times(tmp_path, text, *flags):
+    lines, mistakes, _ = read_text(tmp_path, text, *flags)
+    assert mistakes == []
+    return [line.rpartition(" ")[2] for line in lines]
+
+
+def column(cells, name="time"):
+    return f"{name};v\n" + "".join(f"{cell};{number}\n" for number, cell in enumerate(cells))
+
+
+@pytest.mark.parametrize(
+    ("form", "step_s"),
+    [
+        *((form, 1) for form in (
+            "%Y%m%d%H%M%S", "%Y%m%d%H%M%S000", "%Y%m%dT%H%M%SZ", "%Y%m%d_%H%M%S", "%Y-%m-%d %H:%M:%S,000",
+            "%Y/%m/%d %H:%M:%S UTC", "%Y:%m:%d %H:%M:%S", "%Y-%m-%d_%H-%M-%S", "%-d.%-m.%Y %-H:%-M:%-S.000",
+            "%m/%d/%y %I:%M:%S %p", "%d-%b-%y %H:%M:%S", "%a, %d %b %Y %H:%M:%S GMT", "%a %b %d %H:%M:%S %Y",
+            "%d/%b/%Y:%H:%M:%S +0000", "%B %-d, %Y at %-I:%M:%S %p", "%Y-%m-%d %H:%M:%S +0000 UTC", "%a %d.%m.%Y %T",
+            "%Y-%m-%dT%H:%M:%S.000000000000Z", "%Y-%m-%d %H%M%S",
+        )),
+        *((form, 60) for form in ("%Y%m%d%H%M", "%Y%m%d:%H%M", "%Y%m%d%H:%M", "%d.%m.%Y %H:%M - %d.%m.%Y 23:59")),
+        *((form, 3_600) for form in ("%Y%m%d%H", "%Y-%m-%d %H", "%m/%d/%Y %-I %p")),
+        *((form, 86_400) for form in ("%Y%m%d", "%b %d %Y", "%d %B %Y", "%Y-%j", "%d.%m.%y")),
+    ],
+)  # fmt: skip
+def test_formats_agree_with_strftime(tmp_path, form, step_s):
+    generator = random.Random(form)
+    seconds = generator.sample(range(1_200_000_000 // step_s, 1_750_000_000 // step_s), 60)
+    moments = [datetime.fromtimestamp(number * step_s, UTC) for number in sorted(seconds)]
+    assert times(tmp_path, column(one.strftime(form) for one in moments)) == [f"{one:%FT%TZ}" for one in moments]
+
+
+@pytest.mark.parametrize(
+    ("header", "form"),
+    [
+        ("DATE;START TIME;END TIME", "%F;%H:%M;23:59"),
+        ("Uhrzeit;Datum", "%H:%M;%d.%m.%Y"),
+        ("Tag;Zeitraum", "%d.%m.%Y;%H:%M - 23:59"),
+        ("Date;Time", "%F 00:00:00;%-I:%M %p"),
+        ("<DATE>;<TIME>", "%Y%m%d;%H%M00"),
+        ("YYYYMMDD;HH;MM", "%Y%m%d;%-H;%-M"),
+        ("Year;Month;Day;Hour;Minute", "%Y;%-m;%-d;%-H;%-M"),
+        ("#YY;MM;DD;hh;mm", "%Y;%m;%d;%H;%M"),
+        ("Year;DOY;Time", "%Y;%-j;%H%M"),
+    ],
+)
+def test_a_time_in_several_columns(tmp_path, header, form):
+    moments = [datetime(2025, 1, 18, 22, tzinfo=UTC) + timedelta(minutes=30 * number) for number in range(60)]
+    text, expected = column((one.strftime(form) for one in moments), header), [f"{one:%FT%TZ}" for one in moments]
+    assert times(tmp_path, text) == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "flags", "expected"),
+    [
+        ("a;b;v\n19.01.2025;9:05;1", ["-time", "a,b"], "2025-01-19T09:05:00Z"),
+        ("a;b;v\n930;19.01.2025;1", ["-time", "a,b"], "2025-01-19T09:30:00Z"),
+        ("a;b;c;d;v\n2025;1;19;24;1", ["-time", "a,b,c,d"], "2025-01-20T00:00:00Z"),
+        ("a;b;v\n19012025;09h05;1", ["-time", "a,b", "-time-format", "%d%m%Y %Hh%M"], "2025-01-19T09:05:00Z"),
+        ("time;v\n1901202509;1", ["-time-format", "%d%m%Y%H"], "2025-01-19T09:00:00Z"),
+        ("time;v\n45676,375;1", ["-time-format", "excel"], "2025-01-19T09:00:00Z"),
+        ("time;v\n2025011909;1", ["-precision", "s"], "2034-03-03T15:18:29Z"),
+        ("Date Time, GMT-05:00;v\n2025-01-19 09:00;1", [], "2025-01-19T14:00:00Z"),
+        ("a, b;v\n2025-01-19 09:00;1", ["-time", "a, b", "-timezone", "+05:30"], "2025-01-19T03:30:00Z"),
+        ("datetime;tz_cd;v\n2025-07-19 09:00;EDT;1", [], "2025-07-19T13:00:00Z"),
+        ("time;v\n2025-07-19 09:00 CEST;1", [], "2025-07-19T07:00:00Z"),
+        ("Date;Time;v\n2025-01-19 09:00;00:31:10;1", [], "2025-01-19T09:00:00Z"),
+        ("Time;Date;v\n12.5;2025-01-19 09:00;1", [], "2025-01-19T09:00:00Z"),
+        ("date;sunrise;v\n2025-01-19;07:58;1", [], "2025-01-19T00:00:00Z"),
+        ("Year;Month;v\n1948;2;1", [], "1948-02-01T00:00:00Z"),
+        ("Year;v\n1948;1", [], "1948-01-01T00:00:00Z"),
+        ("period;v\n1999Q3;1", [], "1999-07-01T00:00:00Z"),
+        ("date;v\n1999-03;1", [], "1999-03-01T00:00:00Z"),
+        ("date;v\n19.01.68;1", [], "1968-01-19T00:00:00Z"),
+    ],
+)
+def test_one_time(tmp_path, text, flags, expected):
+    assert times(tmp_path, text, *flags) == [expected]
+
+
+@pytest.mark.parametrize(
+    ("cells", "expected"),
+    [
+        (["1737277200.25", "1737277201"], ["2025-01-19T09:00:00.25Z", "2025-01-19T09:00:01Z"]),
+        (["1737277200123", "1737277201123456"], ["2025-01-19T09:00:00.123Z", "2025-01-19T09:00:01.123456Z"]),
+        (["1737277200000000001"], ["2025-01-19T09:00:00.000000001Z"]),
+        (["-315619200", "0", "315532800"], ["1960-01-01T00:00:00Z", "1970-01-01T00:00:00Z", "1980-01-01T00:00:00Z"]),
+        (["1801010100", "1801010160"], ["2027-01-27T00:35:00Z", "2027-01-27T00:36:00Z"]),
+    ],
+)
+def test_epoch_units_by_magnitude(tmp_path, cells, expected):
+    assert times(tmp_path, column(cells)) == expected
+
+
+def test_an_interval_is_not_a_utc_offset(tmp_path):
+    assert times(tmp_path, column(["2025-01-19 09:00-10:00", "2025-01-19 10:00-11:00"]))[0] == "2025-01-19T09:00:00Z"
+    assert times(tmp_path, column(["2025-01-19 04:00-05:00", "2025-01-19 04:30-05:00"]))[0] == "2025-01-19T09:00:00Z"
+
+
+def test_invalid_times_are_rejected_and_never_wrap_around(tmp_path):
+    for cells in (["1737277200", "1737277201", "99999999999"], ["2025011900", "2025011901", "2025013200"]):
+        lines, mistakes, _ = read_text(tmp_path, column(cells))
+        assert (len(lines), mistakes) == (2, [f"4: the row has no valid time: {cells[2]}"])
+
+
+@pytest.mark.parametrize(
+    ("cells", "flags", "expected"),
+    [
+        (["2501190900", "2501191000"], ["-time-format", "%y%m%d%H%M"], "2025-01-19T09:00:00Z"),
+        (["25-01-19", "25-01-20"], ["-dates", "year-first"], "2025-01-19T00:00:00Z"),
+        (["01/02/2025 10:00", "01/03/2025 10:00"], ["-dates", "day-first"], "2025-02-01T10:00:00Z"),
+        (["2025-07-19 09:00 BST"], ["-timezone", "Europe/London"], "2025-07-19T08:00:00Z"),
+        (["45676", "45677"], ["-time-format", "excel"], "2025-01-19T00:00:00Z"),
+    ],
+)
+def test_ambiguous_times_name_the_flag_that_resolves_them(tmp_path, cells, flags, expected):
+    with pytest.raises(SourceError, match=rf"t\.csv:2: .*{' '.join(flags)}"):
+        read_text(tmp_path, column(cells))
+    assert times(tmp_path, column(cells), *flags)[0] == expected
+
+
+def test_rows_that_continue_across_midnight_show_the_order_of_day_and_month(tmp_path):
+    assert times(tmp_path, column(["1/5/2025 23:45", "1/6/2025 0:00"]))[1] == "2025-01-06T00:00:00Z"
+    assert times(tmp_path, column(["6/1/2025 0:00", "5/1/2025 23:45"]))[0] == "2025-01-06T00:00:00Z"
+
+
+@pytest.mark.parametrize("newest_first", [False, True])
+@pytest.mark.parametrize("minutes", [15, 60])
+@pytest.mark.parametrize("order", ["by time", "by series", "by local time"])
+@pytest.mark.parametrize(
+    ("zone", "start"),
+    [
+        ("Europe/Berlin", "2025-10-25T20:00Z"),
+        ("America/Santiago", "2025-04-05T22:00Z"),
+        ("Europe/Berlin", "2025-03-29T20:00Z"),
+    ],
+)
+def test_local_times_around_a_clock_change(tmp_path, monkeypatch, zone, start, order, minutes, newest_first):
+    monkeypatch.setattr("dsdb_cli.importing.text_input._PIECE_BYTES", 128)
+    moments = [datetime.fromisoformat(start) + timedelta(minutes=step) for step in range(0, 600, minutes)]
+    rows = [(f"{one.astimezone(ZoneInfo(zone)):%F %R}", meter, f"{one:%FT%TZ}") for one in moments for meter in "ab"]
+    rows.sort(key=lambda row: {"by time": row[2], "by series": row[1], "by local time": row[0]}[order])
+    text = "time,meter,utc\n" + "".join(",".join(row) + "\n" for row in (rows[::-1] if newest_first else rows))
+    lines, _, notes = read_text(tmp_path, text, "-tags", "meter", "-timezone", zone)
+    assert sorted(lines) == sorted(f't,meter={meter} utc="{utc}" {utc}' for _, meter, utc in rows)
+    assert "warning" not in notes
+
+
+@pytest.mark.parametrize(
+    ("text", "flags", "warning"),
+    [
+        (column(["2025-10-26 02:30"]), ["-timezone", "Europe/Berlin"], "t.csv:2 occurs twice"),
+        (column(["2025-03-30 02:30"]), ["-timezone", "Europe/Berlin"], "t.csv:2 does not exist"),
+        (column(["1737277200"]), ["-precision", "ms"], "is in January 1970"),
+        (column(["2025-01-19", "2205-01-20"]), [], "more than a year in the future"),
+        ("Time zone;Europe/Berlin\n" + column(["2025-01-19 09:00"]), [], 'mentions "Europe/Berlin"'),
+    ],
+)
+def test_doubtful_times_have_a_warning(tmp_path, text, flags, warning):
+    assert warning in read_text(tmp_path, text, *flags)[2]
+
+
+def test_a_historical_series_through_1970_has_no_warning(tmp_path):
+    assert "warning" not in read_text(tmp_path, column(["1969-01-01", "1970-01-01", "1971-01-01"]))[2]
+
+
+@pytest.mark.parametrize(
+    "form", ["%F", "%F %H", "%FT%H:%M", "%F %T.%f", "%FT%TZ", "%FT%T.%f+05:30", "%F %T-0800", "%FT%R+01"]
+)
+def test_the_iso_shortcut_agrees_with_the_patterns(form):
+    generator = random.Random(form)
+    moments = [datetime.fromtimestamp(generator.uniform(-2e9, 4e9), UTC) for _ in range(300)]
+    cells, strings = pa.array([one.strftime(form) for one in moments]), TimeStrings(TableOptions())
+    strings.add(cells)
+    for fast, plain in zip(strings.convert(cells), strings.convert_with_patterns(cells), strict=True):
+        assert fast.tolist() == plain.tolist()
