@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 from dsdb_cli.importing.running_server.catalog import read_measurements
 from dsdb_cli.importing.running_server.connection import QueryFailed, Server
-from dsdb_cli.importing.running_server.counts import Counted, count_values
+from dsdb_cli.importing.running_server.counts import Counted, Sums, count_values
 from dsdb_cli.importing.running_server.plan import Measurement, Span
 from dsdb_cli.importing.source import Countable, Total
 from dsdb_cli.output.table import join_cells, padded_rows
@@ -101,30 +101,31 @@ def holds_earlier_part(client: Client, source: Countable, position: str) -> bool
 def _compare(client: Client, totals: Sequence[Total], waits_s: Sequence[float]) -> list[Comparison]:
     cluster = Server(client)
     try:
-        compared = _count(cluster, totals)
+        compared = _count(cluster, totals, "native")
         for wait_s in waits_s:
             again = [index for index, one in enumerate(compared) if one.is_incomplete and not one.source.error]
             if not again:
                 break
             time.sleep(wait_s)
-            for index, one in zip(again, _count(cluster, [totals[index] for index in again]), strict=True):
+            for index, one in zip(again, _count(cluster, [totals[index] for index in again], "float"), strict=True):
                 compared[index] = one
         return compared
     finally:
         cluster.close()
 
 
-def _count(cluster: Server, totals: Sequence[Total]) -> list[Comparison]:
+def _count(cluster: Server, totals: Sequence[Total], sums: Sums) -> list[Comparison]:
     by_policy: dict[tuple[str, str], list[int]] = {}
     for index, total in enumerate(totals):
         by_policy.setdefault((total.database, total.retention_policy), []).append(index)
     counted: dict[int, Counted] = {}
     for target, indexes in by_policy.items():
-        counted.update(zip(indexes, _count_policy(cluster, target, [totals[index] for index in indexes]), strict=True))
+        counts = _count_policy(cluster, target, [totals[index] for index in indexes], sums)
+        counted.update(zip(indexes, counts, strict=True))
     return [Comparison(total, counted[index]) for index, total in enumerate(totals)]
 
 
-def _count_policy(cluster: Server, target: tuple[str, str], totals: Sequence[Total]) -> list[Counted]:
+def _count_policy(cluster: Server, target: tuple[str, str], totals: Sequence[Total], sums: Sums) -> list[Counted]:
     try:
         listed = {measurement.name: measurement for measurement in read_measurements(cluster, *target)}
         wanted = [
@@ -133,7 +134,7 @@ def _count_policy(cluster: Server, target: tuple[str, str], totals: Sequence[Tot
             else (Measurement(total.measurement, {}), [])
             for total in totals
         ]
-        counts = count_values(cluster, target, wanted)
+        counts = count_values(cluster, target, wanted, sums=sums)
     except QueryFailed as error:
         return [Counted(error="" if error.cause.startswith(_ABSENT) else error.cause) for _ in totals]
     return [

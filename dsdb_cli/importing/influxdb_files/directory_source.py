@@ -14,7 +14,7 @@ from typing import NamedTuple
 from dsdb_cli.importing.influxdb_files.directories import directory_around, find_files
 from dsdb_cli.importing.influxdb_files.lines import bodies
 from dsdb_cli.importing.influxdb_files.missing_shards import shard_list
-from dsdb_cli.importing.influxdb_files.opened_shard import has_changed_types, open_shard
+from dsdb_cli.importing.influxdb_files.opened_shard import has_changed_types, listed_fields, open_shard
 from dsdb_cli.importing.influxdb_files.shard import ShardReader, Start
 from dsdb_cli.importing.influxdb_files.shard_files import InfluxdbFiles, ShardFiles
 from dsdb_cli.importing.influxdb_files.tally import Tally
@@ -140,11 +140,15 @@ class DirectorySource:
         self._uses_older: set[int] = set()
         self._omits_older: set[int] = set()
         self._recoded = ""
+        self._tally = Tally()
+        self._tallied: dict[ShardFiles, int] = {}
+        """The size of each shard of which ``_tally`` has everything that the indexes of its files list."""
 
     def read(self, after: str = "") -> Iterator[Item]:
         """Read the statements, and then the points shard by shard."""
         position = _Position(*json.loads(after)) if after else _Position(self._now_ns)
         self._now_ns = position.now_ns
+        self._tally, self._tallied = Tally(), {}
         selection = _Selection(self._path, self._options)
         # The saved progress of an interrupted import already counts the mistakes.
         yield from (remark for remark in selection.remarks if not after or isinstance(remark, Note))
@@ -173,15 +177,26 @@ class DirectorySource:
         yield from self._final_notes()
 
     def totals(self) -> Iterator[Total]:
-        """List and read the directory again, independently of the copy."""
-        return self._count(None)
+        """List the directory again, and return the totals of what it holds.
+
+        Decoding everything twice would make an import a third slower. So the totals of the copy are used for a
+        retention policy if the copy read exactly the shards that are listed now, and every measurement, field and
+        type in their indexes. Any other retention policy is read again.
+        """
+        selection = _Selection(self._path, self._options)
+        listed = {shard: shard.size_bytes for shard in selection.shards}
+        doubtful = {shard.target[:2] for shard, _ in listed.items() ^ self._tallied.items()}
+        selection.shards = [shard for shard in listed if shard.target[:2] in doubtful]
+        copied = [one for one in self._tally.totals() if (one.database, one.retention_policy) not in doubtful]
+        found = [*copied, *self._count(selection, None)]
+        return iter(sorted(found, key=lambda total: (total.database, total.retention_policy)))
 
     def totals_before(self, position: str) -> Iterator[Total]:
         """Return the totals of the values that an import has copied when it reaches ``position``."""
-        return self._count(_Position(*json.loads(position)))
+        return self._count(_Selection(self._path, self._options), _Position(*json.loads(position)))
 
-    def _count(self, end: _Position | None) -> Iterator[Total]:
-        selection, tally = _Selection(self._path, self._options), Tally()
+    def _count(self, selection: _Selection, end: _Position | None) -> Iterator[Total]:
+        tally = Tally()
         for shard in selection.shards:
             if end is not None and shard.target > end.target:
                 break
@@ -202,6 +217,7 @@ class DirectorySource:
         """Yield the points of a shard from ``begin`` on. Their ``read`` is the share of the shard."""
         first_ns, done = self._first_ns(policy, self._now_ns), begin.lines
         place = f"{shard.database}.{shard.policy}"
+        size_bytes, copied = shard.size_bytes, set()
         with ExitStack() as opened:
             layers, history = open_shard(shard, opened, self._report)
             self._uses_older |= {shard.number} if history.uses_older else set()
@@ -209,7 +225,9 @@ class DirectorySource:
             reader = ShardReader(layers, first_ns, self._options.to_ns, self._report)
             for batch in reader.batches(begin.start):
                 position = begin._replace(series=batch.start.series, first_ns=batch.start.first_ns)
-                lines = batch.cells.lines()
+                lines, totals = batch.cells.lines(), batch.cells.totals()
+                self._tally.add(shard.database, shard.policy, totals)
+                copied |= {key[:3] for key in totals.keys}
                 self._recoded = self._recoded or batch.cells.recoded
                 for problem in batch.cells.problems:
                     self._remark_once(Mistake(place, problem))
@@ -222,6 +240,8 @@ class DirectorySource:
                     text = json.dumps(position._replace(lines=done))
                     yield Points(*shard.target[:2], body.text, body.length, text, read=reader.share_read, ordered=False)
                 done = 0
+            if begin.start == Start() and copied >= listed_fields(layers, first_ns, self._options.to_ns):
+                self._tallied[shard] = size_bytes
             if reader.has_older and first_ns > self._options.since_ns:
                 self._remark_once(policy.expiry_note(shard.database))
 

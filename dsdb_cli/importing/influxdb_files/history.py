@@ -16,6 +16,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
+from itertools import groupby
+from operator import itemgetter
 
 from dsdb_cli.importing.influxdb_files.archives import unpack
 from dsdb_cli.importing.influxdb_files.layers import Order, read_files
@@ -28,14 +30,24 @@ _TOP_LEVEL = 4
 """Files with this or a higher sequence number are not necessarily merged with their neighbours."""
 _SMALLEST_GROUP = 4
 """The number of generations that a regular compaction merges at least."""
+_VALUES_PER_BLOCK = 1000
 _ADD_BACKUP = "add the full backup and all incremental backups to this directory"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, eq=False)
 class _File:
+    """``replaced_by`` is the file that makes this file obsolete, unless ``-start`` or ``-end`` filtered that file."""
+
     order: Order
     archive: int
     tsm: TsmFile
+    replaced_by: Order | None = None
+
+    @property
+    def version(self) -> tuple[int, float]:
+        """The size and the modification time."""
+        status = os.fstat(self.tsm.file.fileno())
+        return status.st_size, status.st_mtime
 
 
 @dataclass(slots=True)
@@ -70,6 +82,27 @@ class _Coverage:
                 self._latest_start_ns = max(self._latest_start_ns, blocks[-1].first_ns)
         return found
 
+    def successor(self, older: _File) -> _File | None:
+        """Return the only file that can be a later version of an older file."""
+        return next((file for file in self.files if file.order >= older.order), None)
+
+    def trimmed_keys(self, older: Sequence[_File]) -> set[bytes]:
+        """Return the keys whose first values were deleted.
+
+        ``-start`` omits whole blocks, so it cannot make a key start inside its first block, unless that block is full.
+        """
+        earliest: dict[bytes, tuple[BlockPlace, TsmFile]] = {}
+        for file in older:
+            for key, blocks in _index(file.tsm):
+                if key in self.ranges and blocks[0].first_ns < self.ranges[key][0]:
+                    earliest[key] = min(earliest.get(key, found := (blocks[0], file.tsm)), found, key=itemgetter(0))
+        trimmed = set()
+        for key, (block, tsm) in earliest.items():
+            with suppress(DamagedFile):
+                if self.ranges[key][0] <= block.last_ns and tsm.block(block).length < _VALUES_PER_BLOCK:
+                    trimmed.add(key)
+        return trimmed
+
     def complete_range(self, key: bytes, older: Sequence[BlockPlace]) -> tuple[int, int] | None:
         """Return a time range in which ``-start`` and ``-end`` cannot have removed values of a key."""
         if (found := self.ranges.get(key)) is not None:
@@ -93,16 +126,20 @@ def reconstruct(archives: Sequence[Archive], opened: ExitStack, report: Report) 
     history = History()
     held: list[_File] = []
     orphans: dict[Order, Archive] = {}
+    generations = {0}
     for number, archive in enumerate(archives):
         tsm_files, tombstones, _ = read_files(unpack(archive.path, opened, report), report)
         newer = _Coverage([_File(order, number, tsm) for order, tsm in tsm_files.items()])
         known = {file.order for file in held}
+        generations |= {generation for generation, _ in tsm_files}
         kept = []
-        for file in held:
-            if _is_needed(file, newer, known, archive, history):
-                kept.append(file)
-            else:
-                file.tsm.file.close()
+        for successor, group in groupby(held, newer.successor):
+            files = list(group)
+            needed = files if successor is None else _still_needed(files, successor, newer, archive, history)
+            kept += needed
+            for file in files:
+                if file not in needed:
+                    file.tsm.file.close()
         for order, deleted in tombstones.items():
             # A delete also applies to the files that had the same points before a compaction.
             for file in (one for one in kept if one.order <= order):
@@ -110,64 +147,90 @@ def reconstruct(archives: Sequence[Archive], opened: ExitStack, report: Report) 
             if order not in tsm_files and order not in known:
                 orphans[order] = archive
         held = sorted([*kept, *newer.files], key=lambda file: (file.order, file.archive))
-    _report_gaps(held, orphans, report)
+    _report_gaps(held, generations, orphans, report)
     history.files = [file.tsm for file in held]
     history.uses_older = any(file.archive < len(archives) - 1 for file in held)
     return history
 
 
-def _is_needed(older: _File, newer: _Coverage, known: set[Order], archive: Archive, history: History) -> bool:
-    """Return whether a file is still needed after a newer archive, and mark its parts that the archive replaces."""
-    successor = next((file for file in newer.files if file.order >= older.order), None)
-    if successor is None:
-        return True
-    before, after = (os.fstat(file.tsm.file.fileno()) for file in (older, successor))
-    may_be_filtered = after.st_mtime >= archive.started_s
-    if successor.order == older.order:
-        return may_be_filtered and (before.st_size, before.st_mtime) != (after.st_size, after.st_mtime)
-    if successor.order in known or not _is_merged(older, successor, newer):
-        return True
-    replaced: Deleted = {}
+def _still_needed(
+    files: list[_File], successor: _File, newer: _Coverage, archive: Archive, history: History
+) -> list[_File]:
+    """Return the older files that a file of a newer archive does not replace, and hide the parts that it replaces."""
+    may_be_filtered = successor.version[1] >= archive.started_s
+    if files[-1].order == successor.order:
+        if may_be_filtered:
+            return [file for file in files if (file.order, file.version) != (successor.order, successor.version)]
+        return [file for file in files if successor.order not in (file.order, file.replaced_by)]
+    # The inputs of a compaction are consecutive, and have a lower sequence number than its output.
+    start = 1 + max((index for index, file in enumerate(files) if file.order[1] >= successor.order[1]), default=-1)
+    first = next(
+        (index for index in range(start, len(files)) if _is_merged(files[index], successor, newer)), len(files)
+    )
+    # The files before a merged file were compacted as well. If their time range is not in the newer archive, they may
+    # be part of a file that no backup has.
+    presumed = first
+    while start < presumed < len(files) and files[presumed - 1].order[1] < _TOP_LEVEL:
+        presumed -= 1
+    needed = files[:presumed]
+    trimmed = newer.trimmed_keys(files[presumed:])
+    for index, file in enumerate(files[presumed:], presumed):
+        has_rest = _hide_replaced(file.tsm, newer, trimmed)
+        is_merged = index >= first or _overlap(file.tsm, successor.tsm)
+        if has_rest and (may_be_filtered or not is_merged):
+            file.replaced_by = successor.order if is_merged else None
+            needed.append(file)
+        else:
+            history.omits_older |= has_rest or bool(trimmed)
+    return needed
+
+
+def _overlap(older: TsmFile, newer: TsmFile) -> bool:
+    starts_ns, ends_ns = [], []
+    for file in (older, newer):
+        starts_ns.append(min((blocks[0].first_ns for _, blocks in _index(file)), default=LAST_NS))
+        ends_ns.append(max((blocks[-1].last_ns for _, blocks in _index(file)), default=FIRST_NS))
+    return max(starts_ns) <= min(ends_ns)
+
+
+def _hide_replaced(older: TsmFile, newer: _Coverage, trimmed: set[bytes]) -> bool:
+    """Delete the time ranges of a file that a newer archive has completely. Returns whether anything may remain."""
     has_rest = False
-    for key, blocks in _index(older.tsm):
-        parts = [(blocks[0].first_ns, blocks[-1].last_ns)]
+    for key, blocks in _index(older):
+        first_ns, last_ns = blocks[0].first_ns, blocks[-1].last_ns
+        rest = [(first_ns, last_ns)]
+        deleted = older.deleted.get(key, set())
         if (complete := newer.complete_range(key, blocks)) is not None:
-            replaced[key] = {complete}
-            parts = [(parts[0][0], min(parts[0][1], complete[0] - 1)), (max(parts[0][0], complete[1] + 1), parts[0][1])]
-        deleted = older.tsm.deleted.get(key, ())
-        has_rest |= any(a <= b and not any(first <= a and b <= last for first, last in deleted) for a, b in parts)
-    if has_rest and may_be_filtered:
-        _delete(older.tsm, replaced)
-        return True
-    history.omits_older |= has_rest
-    return False
+            start_ns, end_ns = FIRST_NS if key in trimmed else complete[0], complete[1]
+            older.deleted[key] = deleted | {(start_ns, end_ns)}
+            rest = [(first_ns, min(last_ns, start_ns - 1)), (max(first_ns, end_ns + 1), last_ns)]
+        has_rest |= any(a <= b and not any(first <= a and b <= last for first, last in deleted) for a, b in rest)
+    return has_rest
 
 
 def _is_merged(older: _File, successor: _File, newer: _Coverage) -> bool:
-    (generation, sequence), (later_generation, later_sequence) = older.order, successor.order
+    (generation, sequence), later_generation = older.order, successor.order[0]
     if generation == later_generation:
         return True
-    if sequence >= later_sequence:
-        return False
     # At a greater distance, the file may have been merged into another file that no backup has.
     return (sequence < _TOP_LEVEL and later_generation - generation < _SMALLEST_GROUP) or newer.continues(older.tsm)
 
 
-def _report_gaps(held: Sequence[_File], orphans: dict[Order, Archive], report: Report) -> None:
+def _report_gaps(held: Sequence[_File], generations: set[int], orphans: dict[Order, Archive], report: Report) -> None:
     for order, archive in orphans.items():
         if not any(file.order == order or (file.order > order and file.order[1] > order[1]) for file in held):
             name = "{:09}-{:09}.tsm".format(*order)
             report(str(archive.path), 0, f"it has deletes for {name}, but no backup has that file: {_ADD_BACKUP}")
             return
-    generation, previous_archive = 0, -1
+    previous_archive = -1
     for file in held:
-        if file.order[1] == 1 and file.order[0] > generation + 1 and file.archive != previous_archive:
+        if file.order[1] == 1 and file.order[0] - 1 not in generations and file.archive != previous_archive:
             cause = (
                 "no backup has the files that precede this file. Unless all of their points were deleted, the "
                 f"backup was made with -since or -start: {_ADD_BACKUP}"
             )
             report(file.tsm.name, 0, cause)
-        generation, previous_archive = file.order[0], file.archive
+        previous_archive = file.archive
 
 
 def _index(file: TsmFile) -> Iterator[tuple[bytes, list[BlockPlace]]]:

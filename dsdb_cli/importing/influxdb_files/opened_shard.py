@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, suppress
 from typing import NamedTuple
 
 from dsdb_cli.importing.influxdb_files.history import History, reconstruct
-from dsdb_cli.importing.influxdb_files.keys import series_name
+from dsdb_cli.importing.influxdb_files.keys import field_name, series_name
 from dsdb_cli.importing.influxdb_files.layers import sort_files
 from dsdb_cli.importing.influxdb_files.shard import Layer
 from dsdb_cli.importing.influxdb_files.shard_files import OpenFile, ShardFiles
-from dsdb_cli.importing.influxdb_files.tsm_file import FIELD_SEPARATOR, BlockType, DamagedFile
+from dsdb_cli.importing.influxdb_files.tombstones import FIRST_NS, LAST_NS
+from dsdb_cli.importing.influxdb_files.tsm_file import FIELD_SEPARATOR, DamagedFile
 from dsdb_cli.importing.influxdb_files.write_ahead_log import Report, WriteAheadLog
+
+ListedField = tuple[str, str, int]
+"""A measurement, a field key and the value of a ``BlockType``."""
+
+_TAGS = re.compile(rb"(?<!\\),")
 
 
 class OpenedShard(NamedTuple):
@@ -31,22 +38,29 @@ def open_shard(shard: ShardFiles, opened: ExitStack, report: Report) -> OpenedSh
     return OpenedShard([*tsm_files, *WriteAheadLog(log, report).layers(opened)], History())
 
 
+def listed_fields(layers: Iterable[Layer], first_ns: int = FIRST_NS, last_ns: int = LAST_NS) -> set[ListedField]:
+    """Return the fields that may have values in a time range according to the indexes, without reading any block."""
+    found = set()
+    for layer in layers:
+        with suppress(DamagedFile):  # the copy reports it
+            for key, kind, start_ns, end_ns in layer.keys():  # noqa: SIM118 - not a dictionary
+                deleted = layer.deleted.get(key)
+                if deleted and any(first <= start_ns and end_ns <= last for first, last in deleted):
+                    continue
+                if start_ns <= last_ns and end_ns >= first_ns:
+                    series, _, name = key.partition(FIELD_SEPARATOR)
+                    found.add((_TAGS.split(series, 1)[0], name, kind))
+    return {(series_name(measurement).plain, field_name(name).plain, kind) for measurement, name, kind in found}
+
+
 def has_changed_types(shards: Iterable[ShardFiles]) -> bool:
     """Return whether a field of a measurement has different types in these shards."""
-    types: dict[tuple[str, bytes], BlockType] = {}
+    types: dict[tuple[str, str], int] = {}
     for shard in shards:
         with ExitStack() as opened:
-            for layer in open_shard(shard, opened, lambda *_: None).layers:
-                seen = set()
-                with suppress(DamagedFile):  # the copy reports it
-                    for key, blocks in layer.fields():
-                        series, _, name = key.partition(FIELD_SEPARATOR)
-                        field = (series_name(series).plain, name)
-                        if blocks and field not in seen:
-                            seen.add(field)
-                            kind = layer.block(blocks[0]).type
-                            if types.setdefault(field, kind) is not kind:
-                                return True
+            fields = listed_fields(open_shard(shard, opened, lambda *_: None).layers)
+        if any(types.setdefault((measurement, name), kind) != kind for measurement, name, kind in fields):
+            return True
     return False
 
 

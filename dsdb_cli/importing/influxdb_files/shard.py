@@ -41,6 +41,10 @@ class Layer(Protocol):
         """Each key with its blocks, in the order of the keys. Raises DamagedFile where it cannot go on."""
         ...
 
+    def keys(self) -> Iterator[tuple[bytes, int, int, int]]:
+        """Yield each key with its ``BlockType`` and its first and last time. Raises DamagedFile."""
+        ...
+
     def block(self, place: BlockPlace) -> Block:
         """Read a block. Raises DamagedFile."""
         ...

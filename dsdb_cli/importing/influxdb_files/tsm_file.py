@@ -88,10 +88,20 @@ class TsmFile:
 
         Raises DamagedFile where it cannot go on.
         """
+        for key, _, entries in self._index():
+            yield key, list(map(BlockPlace._make, _ENTRY.iter_unpack(entries)))
+
+    def keys(self) -> Iterator[tuple[bytes, int, int, int]]:
+        """Yield each key with its ``BlockType`` and its first and last time. Raises DamagedFile."""
+        for key, kind, entries in self._index():
+            if entries:
+                yield key, kind, _ENTRY.unpack_from(entries)[0], _ENTRY.unpack_from(entries, -_ENTRY.size)[1]
+
+    def _index(self) -> Iterator[tuple[bytes, int, bytes]]:
         start, data, place = self._index_start, b"", 0
         while start + place < self._index_end:
             try:
-                key, blocks, following = _index_entry(data, place)
+                key, kind, entries, following = _index_entry(data, place)
             except struct.error:
                 # The entry goes on behind the piece that was read, or is longer than a piece.
                 start, size_bytes = start + place, PIECE_BYTES if place else max(PIECE_BYTES, 2 * len(data))
@@ -100,7 +110,7 @@ class TsmFile:
                     raise DamagedFile("its list of series is damaged", start) from None
                 data, place = piece, 0
             else:
-                yield key, blocks
+                yield key, kind, entries
                 place = following
 
     def block(self, place: BlockPlace) -> Block:
@@ -129,15 +139,15 @@ class TsmFile:
             raise DamagedFile(f"it cannot be read: {error.strerror}", offset) from error
 
 
-def _index_entry(data: bytes, place: int) -> tuple[bytes, list[BlockPlace], int]:
-    """A key with its blocks, and where the next one begins. Raises struct.error if ``data`` ends."""
+def _index_entry(data: bytes, place: int) -> tuple[bytes, int, bytes, int]:
+    """Return a key, its type, its encoded blocks and the next offset. Raises struct.error if ``data`` ends."""
     (length,) = _KEY_LENGTH.unpack_from(data, place)
     place += _KEY_LENGTH.size
     key = data[place : place + length]
     place += length
-    _, count = _TYPE_AND_COUNT.unpack_from(data, place)
+    kind, count = _TYPE_AND_COUNT.unpack_from(data, place)
     place += _TYPE_AND_COUNT.size
     stop = place + count * _ENTRY.size
     if stop > len(data):
         raise struct.error
-    return key, list(map(BlockPlace._make, _ENTRY.iter_unpack(data[place:stop]))), stop
+    return key, kind, data[place:stop], stop

@@ -100,6 +100,10 @@ class LogGroup:
         """Yield each key with its only block."""
         return ((key, [place]) for key, _, _, place in self._index)
 
+    def keys(self) -> Iterator[tuple[bytes, int, int, int]]:
+        """Yield each key with its type and its first and last time."""
+        return ((key, kind, place.first_ns, place.last_ns) for key, kind, _, place in self._index)
+
     def block(self, place: BlockPlace) -> Block:
         """Return the times and values of a key."""
         _, kind, length, _ = self._index[place.offset]

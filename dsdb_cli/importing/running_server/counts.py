@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Literal
 
 from dsdb_cli.importing.running_server.connection import REQUESTS_AT_ONCE, Server
 from dsdb_cli.importing.running_server.plan import STATEMENTS_PER_REQUEST, Measurement, Span
@@ -17,7 +17,9 @@ from dsdbd.model.field_type import FieldType
 
 MAX_MEASUREMENTS_PER_STATEMENT = 50
 """A statement costs about ten times as much as a further measurement in it."""
-_NUMBERS = frozenset({FieldType.FLOAT, FieldType.INTEGER})
+NUMBERS = frozenset({FieldType.FLOAT, FieldType.INTEGER})
+
+Sums = Literal["none", "native", "float"]
 
 
 @dataclass(slots=True)
@@ -39,7 +41,7 @@ def count_values(
     wanted: Sequence[tuple[Measurement, Sequence[Span]]],
     *,
     cuts_ns: Sequence[int] = (),
-    with_sums: bool = True,
+    sums: Sums = "float",
 ) -> list[Counted]:
     """Count each measurement in its time ranges.
 
@@ -48,14 +50,14 @@ def count_values(
         target: The database and the retention policy.
         wanted: The measurements, each with time ranges that do not overlap.
         cuts_ns: The preferred times at which to split a statement that exceeds a limit.
-        with_sums: Whether to compute the sums.
+        sums: How to compute the sums. A sum of integers can overflow unless it is cast to float, which is slower.
 
     """
     groups = list(_groups(wanted))
     selects = []
     for number, group in enumerate(groups):
         first, spans = wanted[next(iter(group.values()))]
-        selects += [Select(number, *target, tuple(group), _columns(first, with_sums), span) for span in spans]
+        selects += [Select(number, *target, tuple(group), _columns(first, sums), span) for span in spans]
     requests = max(REQUESTS_AT_ONCE, -(-len(selects) // STATEMENTS_PER_REQUEST))
     counted = [Counted() for _ in wanted]
     with ThreadPoolExecutor(REQUESTS_AT_ONCE) as pool:
@@ -112,14 +114,14 @@ def _casts(measurement: Measurement) -> list[tuple[str, FieldType]]:
     ]
 
 
-def _columns(measurement: Measurement, with_sums: bool) -> str:
+def _columns(measurement: Measurement, sums: Sums) -> str:
     casts = enumerate(_casts(measurement))
     columns = ["count(*)", *(f"count({quote_identifier(name)}::{kind.value}) AS c{n}" for n, (name, kind) in casts)]
-    numbers = sorted(name for name, types in measurement.types.items() if types & _NUMBERS)
-    if with_sums and all(map(is_quotable, numbers)):
-        # A sum of integers could overflow.
-        columns += [f"sum({quote_identifier(name)}::float) AS s{n}" for n, name in enumerate(numbers)]
-    elif with_sums:
+    numbers = sorted(name for name, types in measurement.types.items() if types & NUMBERS)
+    if sums != "none" and all(map(is_quotable, numbers)):
+        cast = "::float" if sums == "float" else ""
+        columns += [f"sum({quote_identifier(name)}{cast}) AS s{n}" for n, name in enumerate(numbers)]
+    elif sums != "none":
         columns.append("sum(*)")
     return ", ".join(columns)
 
@@ -141,7 +143,7 @@ def _add(counted: Counted, measurement: Measurement, series: Mapping[str, Any]) 
                 types = measurement.types.get(name, frozenset())
             else:
                 name, kind = casts[int(column[1:])]
-                types = measurement.types[name] & _NUMBERS if kind is FieldType.FLOAT else frozenset({kind})
+                types = measurement.types[name] & NUMBERS if kind is FieldType.FLOAT else frozenset({kind})
             counted.fields[name] += value
             if len(types) == 1:
                 counted.types.add((name, next(iter(types))))

@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Any
 
 from dsdb_cli.importing.running_server.connection import Server
-from dsdb_cli.importing.running_server.counts import complete_results
+from dsdb_cli.importing.running_server.counts import NUMBERS, complete_results
 from dsdb_cli.importing.running_server.plan import Measurement, Span, spans_of_shards
 from dsdb_cli.importing.running_server.selects import Select, is_quotable
 from dsdb_cli.importing.schema import Policy
@@ -20,7 +20,6 @@ from dsdb_cli.importing.source import SourceError
 from dsdb_cli.shell.command_parser import quote_identifier
 from dsdbd.model.field_type import TYPES, FieldType
 
-NUMBERS = frozenset({FieldType.FLOAT, FieldType.INTEGER})
 _INTEGER_BOUND = f"{1 << 63}.0"
 
 Casts = list[tuple[str, FieldType]]

@@ -14,9 +14,8 @@ from dsdb_cli.importing.names import recoding_note
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.running_server.catalog import read_databases, read_measurements, read_users
 from dsdb_cli.importing.running_server.connection import REQUESTS_AT_ONCE, Server
-from dsdb_cli.importing.running_server.counts import count_values
+from dsdb_cli.importing.running_server.counts import NUMBERS, count_values
 from dsdb_cli.importing.running_server.inventory import policy_totals
-from dsdb_cli.importing.running_server.overlaps import NUMBERS
 from dsdb_cli.importing.running_server.parallel import read_jobs
 from dsdb_cli.importing.running_server.plan import Done, Measurement, Request, Span, Stage, plan, stages
 from dsdb_cli.importing.running_server.reader import Batch, PolicyReader
@@ -198,7 +197,7 @@ class RunningServer:
             return _Content(database, policy, [])
         wanted = [(one, [span]) for one in read_measurements(self._server, database, policy.name)]
         target, cuts_ns = (database, policy.name), policy.boundaries_ns
-        counts = count_values(self._server, target, wanted, cuts_ns=cuts_ns, with_sums=False)
+        counts = count_values(self._server, target, wanted, cuts_ns=cuts_ns, sums="none")
         # A measurement that cannot be counted is still read.
         sizes = [counted.fields.total() + bool(counted.error) for counted in counts]
         found = [replace(one, values=size) for (one, _), size in zip(wanted, sizes, strict=True) if size]

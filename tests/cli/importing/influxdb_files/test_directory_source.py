@@ -17,6 +17,7 @@ from hypothesis import strategies as st
 
 from dsdb_cli.importing.influxdb_files import lines
 from dsdb_cli.importing.influxdb_files.directory_source import open_source, recognise
+from dsdb_cli.importing.influxdb_files.shard import ShardReader
 from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import Definition, Item, Mistake, Note, Points, SourceError, Total
@@ -123,8 +124,14 @@ def test_totals_are_those_of_everything(data_directory: Path, monkeypatch: pytes
     later = open_source(Input("", data_directory), SourceOptions())
     assert len(_lines(list(later.read(next(item.position for item in items if isinstance(item, Points)))))) == 1
     assert list(later.totals()) == expected
+    with monkeypatch.context() as patch:
+        whole = ShardReader._fields
+        patch.setattr(ShardReader, "_fields", lambda *args: (one for one in whole(*args) if b"#s" not in one[0]))
+        assert b's="x"' not in b"".join(_lines(list(source.read())))
+    assert list(source.totals()) == expected, "a field that the copy skipped is counted"
+    list(source.read())
     write_file(data_directory / "data/home/autogen/4/000000001-000000001.tsm", _tsm(2 * _DAY_NS, 20))
-    assert [total.count for total in later.totals()] == [2020, 5], "a shard that the copy did not list is counted"
+    assert [total.count for total in source.totals()] == [2020, 5], "a shard that the copy did not list is counted"
 
 
 def test_texts_that_are_no_utf8_are_copied(data_directory: Path) -> None:
@@ -271,6 +278,21 @@ def test_a_backup_of_a_time_range_does_not_replace_earlier_points(tmp_path: Path
     full = {"1-1.tsm": _values(range(10), range(10, 20))}
     items = _backups(tmp_path, full, {newer: _values(range(10, 30))}, are_filtered=True)
     assert _times(items) == list(range(30))
+
+
+def test_a_compaction_at_the_start_of_a_backup_is_not_taken_for_a_filter(tmp_path: Path) -> None:
+    items = _backups(tmp_path, {"1-1.tsm": _values(range(10))}, {"1-2.tsm": _values(range(4, 10))}, are_filtered=True)
+    assert _times(items) == list(range(4, 10))
+
+
+def test_a_compaction_does_not_replace_a_file_of_its_own_level(tmp_path: Path) -> None:
+    older = {"6-1.tsm": _values(range(3)), "7-3.tsm": _values(range(3, 6)), "8-1.tsm": _values(range(6, 9))}
+    assert _times(_backups(tmp_path, older, {"9-2.tsm": _values(range(7, 12))})) == [*range(6), *range(7, 12)]
+
+
+def test_a_file_that_may_be_in_no_newer_backup_is_kept(tmp_path: Path) -> None:
+    older = {"1-1.tsm": _values(range(3)), "15-1.tsm": _values(range(6, 9))}
+    assert _times(_backups(tmp_path, older, {"16-2.tsm": _values(range(6, 12))})) == [0, 1, 2, *range(6, 12)]
 
 
 def test_a_missing_incremental_backup_is_reported(tmp_path: Path) -> None:
