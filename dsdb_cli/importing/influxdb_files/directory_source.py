@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from dsdb_cli.importing.influxdb_files.directories import directory_around, find_files
+from dsdb_cli.importing.influxdb_files.history import History
 from dsdb_cli.importing.influxdb_files.lines import bodies
 from dsdb_cli.importing.influxdb_files.missing_shards import shard_list
 from dsdb_cli.importing.influxdb_files.opened_shard import has_changed_types, listed_fields, open_shard
@@ -137,8 +138,7 @@ class DirectorySource:
         self._now_ns = now_ns
         self._remarks: list[Mistake | Note] = []
         self._reported: set[Mistake | Note] = set()
-        self._uses_older: set[int] = set()
-        self._omits_older: set[int] = set()
+        self._histories: dict[int, History] = {}
         self._recoded = ""
         self._tally = Tally()
         self._tallied: dict[ShardFiles, int] = {}
@@ -220,8 +220,7 @@ class DirectorySource:
         size_bytes, copied = shard.size_bytes, set()
         with ExitStack() as opened:
             layers, history = open_shard(shard, opened, self._report)
-            self._uses_older |= {shard.number} if history.uses_older else set()
-            self._omits_older |= {shard.number} if history.omits_older else set()
+            self._histories[shard.number] = replace(history, files=[])
             reader = ShardReader(layers, first_ns, self._options.to_ns, self._report)
             for batch in reader.batches(begin.start):
                 position = begin._replace(series=batch.start.series, first_ns=batch.start.first_ns)
@@ -246,16 +245,23 @@ class DirectorySource:
                 self._remark_once(policy.expiry_note(shard.database))
 
     def _final_notes(self) -> Iterator[Note]:
-        if self._uses_older:
+        histories = self._histories.items()
+        if shards := [number for number, history in histories if history.uses_older]:
             yield Note(
-                f"The newest backup does not have all files of {shard_list(self._uses_older)}, so older backups "
-                "were read as well. Backups do not list removed files, so points that were deleted between two backups "
-                "can reappear. If the newest backup is a full backup, importing it alone avoids this."
+                f"The newest backup does not have all files of {shard_list(shards)}, so older backups were read as "
+                "well. Backups do not list removed files, so points that were deleted between two backups can "
+                "reappear. If the newest backup is a full backup, importing it alone avoids this."
             )
-        if self._omits_older:
+        if shards := [number for number, history in histories if history.may_restore]:
             yield Note(
-                f"Not copied: points of {shard_list(self._omits_older)} that an older backup has and that were deleted "
-                "before a newer backup. To copy them as well, import a directory that has only the older backups."
+                f"An older backup has points of {shard_list(shards)} that a newer, compacted file does not have. They "
+                "were copied, because the newer backup may have been made with -start or -end. If you had deleted "
+                "them in InfluxDB, repeat that DELETE or DROP statement in the cluster."
+            )
+        if shards := [number for number, history in histories if history.omits_older]:
+            yield Note(
+                f"Not copied: points of {shard_list(shards)} that an older backup has and that were deleted before a "
+                "newer backup. To copy them as well, import a directory that has only the older backups."
             )
         if self._recoded:
             yield recoding_note(self._recoded)

@@ -56,11 +56,13 @@ class History:
 
     ``uses_older``: the newest backup does not have all of these files. ``omits_older``: an older backup has points at
     the start or end of the shard that are taken to be deleted, because a newer, compacted file does not have them.
+    ``may_restore``: such points are kept, because ``-start`` or ``-end`` may be the reason.
     """
 
     files: list[TsmFile] = field(default_factory=list)
     uses_older: bool = False
     omits_older: bool = False
+    may_restore: bool = False
 
 
 class _Coverage:
@@ -149,6 +151,7 @@ def reconstruct(archives: Sequence[Archive], opened: ExitStack, report: Report) 
         held = sorted([*kept, *newer.files], key=lambda file: (file.order, file.archive))
     _report_gaps(held, generations, orphans, report)
     history.files = [file.tsm for file in held]
+    history.may_restore = any(file.replaced_by for file in held)
     history.uses_older = any(file.archive < len(archives) - 1 for file in held)
     return history
 

@@ -45,6 +45,11 @@ class Select:
     tags: _TagValues | None = None
 
     @property
+    def subject(self) -> tuple[int, tuple[str, ...]]:
+        """What the parts of a statement have in common after it is split by time or by series."""
+        return self.number, self.measurements
+
+    @property
     def sources(self) -> str:
         """The text of the FROM clause."""
         return ", ".join(source_text(self.database, self.policy, name) for name in self.measurements)
@@ -113,6 +118,9 @@ def run_selects(server: Server, selects: Sequence[Select], cuts_ns: Sequence[int
             following = [[half] for half in _halves(server, select, error, cuts_ns)]
         yield Failure(select, "" if following else error)
         requests.extendleft(reversed(following))
+        # Give up on the other parts of a failed statement, because there is no bound on how many of them would fail.
+        while not following and requests and len(requests[0]) == 1 and requests[0][0].subject == select.subject:
+            requests.popleft()
 
 
 def _halves(server: Server, select: Select, error: str, cuts_ns: Sequence[int]) -> list[Select]:

@@ -108,7 +108,7 @@ def test_servers_that_limit_the_points_of_a_query(dsdb: Any, cluster: Daemon, tm
     limited = Daemon(tmp_path / "limited", settings=limits).start()
     try:
         limited.query("CREATE DATABASE limited")
-        lines = (f"m{n % 2},t={n % 7} a={n},b={n}i {_START_NS + n * _DAY_NS // 4}" for n in range(200))
+        lines = (f"m{n % 2},t=x/{n % 7}. a={n},b={n}i {_START_NS + n * _DAY_NS // 4}" for n in range(200))
         limited.write("\n".join(lines), db="limited")
         done = dsdb("import", f"http://{limited.address}", "-host", cluster.address)
         assert done.returncode == 0, done.stdout + done.stderr
@@ -119,3 +119,16 @@ def test_servers_that_limit_the_points_of_a_query(dsdb: Any, cluster: Daemon, tm
         assert back.returncode == 0, "the limits of the cluster do not prevent the verification"
     finally:
         limited.kill()
+
+
+def test_a_limit_that_no_query_can_meet_is_reported(dsdb: Any, cluster: Daemon, tmp_path: Path) -> None:
+    limited = Daemon(tmp_path / "limited", settings={"coordinator": ["max-select-point = 1"]}).start()
+    try:
+        limited.query("CREATE DATABASE strict")
+        limited.write("\n".join(f"m a=1,b=2 {n}" for n in range(100)), db="strict")
+        done = dsdb("import", f"http://{limited.address}", "-host", cluster.address)
+    finally:
+        limited.kill()
+    assert done.returncode == 1
+    assert "strict.autogen.m: max-select-point limit" in done.stderr
+    assert "strict.autogen.m: not verified, because the source could not be counted" in done.stdout

@@ -278,6 +278,7 @@ def test_a_backup_of_a_time_range_does_not_replace_earlier_points(tmp_path: Path
     full = {"1-1.tsm": _values(range(10), range(10, 20))}
     items = _backups(tmp_path, full, {newer: _values(range(10, 30))}, are_filtered=True)
     assert _times(items) == list(range(30))
+    assert ("may have been made with -start" in _notes(items)) is (newer == "2-2.tsm")
 
 
 def test_a_compaction_at_the_start_of_a_backup_is_not_taken_for_a_filter(tmp_path: Path) -> None:
