@@ -9,6 +9,9 @@ from typing import Any
 
 import pytest
 
+from dsdb_cli.importing.kinds import open_source
+from dsdb_cli.importing.options import SourceOptions
+from dsdb_cli.importing.source import Definition, Points
 from tests.live.daemons import Daemon
 from tests.reference.servers.influxd import Influxd
 from tests.reference.servers.influxd import influxd as running_influxd
@@ -89,6 +92,37 @@ def test_everything_arrives(old: tuple[Influxd, Path], kind: str, dsdb: Any, clu
     for omission in ('the subscription "alerts" on home.copies', "passwords", "replication factors"):
         assert f"Not copied: {omission}" in done.stderr
     assert "home.copies had 2." in done.stderr
+
+
+@pytest.mark.parametrize("kind", ["server", "backup"])
+def test_resuming_keeps_the_shard_durations(
+    old: tuple[Influxd, Path], kind: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def read(after: str = "") -> list[tuple[str, Points]]:
+        """Return each batch with the statement that set the shard duration for it."""
+        found, statement = [], ""
+        for item in source.read(after):
+            if isinstance(item, Points):
+                found.append((statement, item))
+            elif isinstance(item, Definition) and item.statement.startswith("ALTER"):
+                statement = item.statement
+        assert statement.endswith(f"SHARD DURATION {52 * 7 * 86_400}s")
+        return found
+
+    def lines(batches: list[tuple[str, Points]]) -> set[tuple[str, bytes]]:
+        return {(statement, line) for statement, batch in batches for line in batch.body.splitlines()}
+
+    monkeypatch.setattr("dsdb_cli.importing.running_server.plan.STATEMENTS_PER_REQUEST", 1)
+    monkeypatch.setattr("dsdb_cli.importing.running_server.source.REQUESTS_AT_ONCE", 1)
+    location = f"http://{old[0].address}" if kind == "server" else str(old[1] / kind)
+    source = open_source(location, SourceOptions(database="home"))
+    whole = read()
+    resumable = [number for number, (_, batch) in enumerate(whole) if batch.position]
+    assert len(resumable) > 3
+    for number in resumable[::2]:
+        rest = read(whole[number][1].position)
+        assert lines(whole[: number + 1] + rest) == lines(whole)
+        assert len(rest) <= len(whole) - number
 
 
 def test_a_name_that_cannot_be_written_is_reported(influxd: Influxd, database: str, dsdb: Any, cluster: Daemon) -> None:
