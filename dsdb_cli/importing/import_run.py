@@ -113,8 +113,11 @@ class _Run:
             lines, different = compare(self._client, self._source.totals())
             if lines:
                 print(shown_lines("\n".join(lines)))
-            verdict = f"differ in {counted(different, 'measurement')}" if different else "have the same values"
-            self._say(f"{summary(progress, None, 'written')} The source and the cluster {verdict}.")
+            verdict = "" if progress.errors else " The source and the cluster have the same values."
+            verdict = (
+                f" The source and the cluster differ in {counted(different, 'measurement')}." if different else verdict
+            )
+            self._say(summary(progress, None, "written") + verdict)
             return not different
         count = self._ledger.count_stored(self._client, progress.rejected_points)
         outcome = Outcome.of(progress, count)

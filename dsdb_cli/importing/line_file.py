@@ -95,6 +95,7 @@ class LineFile:
     def read(self, after: str = "") -> Iterator[Item]:
         """Read statements and points."""
         self._place = _Place(*json.loads(after)) if after else _Place()
+        self._has_warned = False
         with open_text(self._path) as text:
             text.skip(self._place.offset)
             rest = b""

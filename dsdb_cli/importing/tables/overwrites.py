@@ -126,7 +126,7 @@ def _conflict(group: Sequence[_Row]) -> tuple[_Row, _Row, str] | None:
     for row in group:
         for name, value in row.values.items():
             earlier = seen.setdefault(name, row)
-            if earlier.values[name] != value:
+            if earlier.values[name] != value or type(earlier.values[name]) is not type(value):
                 return earlier, row, name
     return None
 

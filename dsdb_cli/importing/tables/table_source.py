@@ -15,6 +15,7 @@ from dsdb_cli.importing.source import (
     OUTSIDE_TIME_RANGE,
     WITHOUT_VALUES,
     Item,
+    Mistake,
     NoDatabase,
     Note,
     Points,
@@ -46,14 +47,20 @@ class TableSource:
             local_times = LocalTimes(table.zone, lambda: table.rows(with_fields=False))
             self._check(table, local_times)
             self._checked = table, local_times
+        table, local_times = self._checked
+        if not after:
             warnings = [*local_times.warnings, *self._warnings.values()]
             yield from map(Note, [*table.notes(), *(f"{self._path}: warning: {text}" for text in warnings)])
-        table, local_times = self._checked
-        done, number = int(after or 0), 0
+        done, number, has_values = int(after or 0), 0, bool(after)
         for item in table.rows(with_fields=True):
-            if number >= done:
-                yield from self._items(local_times.to_utc(item), number + 1) if isinstance(item, Rows) else (item,)
+            if number >= done and isinstance(item, Rows):
+                has_values = has_values or bool(item.have_values().any())
+                yield from self._items(local_times.to_utc(item), number + 1)
+            elif number >= done and not isinstance(item, Rows):
+                yield item
             number += isinstance(item, Rows)
+        if not has_values:
+            yield Mistake(str(self._path), "no row has both a time and a value in a column that is not a tag")
 
     def _check(self, table: Table, local_times: LocalTimes) -> None:
         """Collect warnings about times and tags. Raises SourceError if rows would overwrite each other."""

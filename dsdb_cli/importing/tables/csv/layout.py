@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 
 from dsdb_cli.importing.tables.csv.units import is_unit
 from dsdb_cli.importing.tables.options import TableOptions
-from dsdb_cli.importing.tables.times.columns import is_time_name
+from dsdb_cli.importing.tables.times.column_names import is_time_name
 
 DELIMITER_NAMES = {",": "comma", ";": "semicolon", "\t": "tab", "|": "vertical bar", " ": "whitespace"}
 _EXAMINED_ROWS = 2_000

@@ -16,7 +16,8 @@ from dsdb_cli.importing.tables.arrays import NO_STRING
 from dsdb_cli.importing.tables.csv.influx_tags import unpacked_tags
 from dsdb_cli.importing.tables.csv.reader import Block
 from dsdb_cli.importing.tables.names import find_columns, require_columns, unused_name
-from dsdb_cli.importing.tables.times.columns import TimeColumnFinder, TimeColumns
+from dsdb_cli.importing.tables.times.column_finder import TimeColumnFinder
+from dsdb_cli.importing.tables.times.columns import TimeColumns
 from dsdbd.text.spreadsheet_cells import unescape, unescape_text
 
 _SAMPLE_ROWS = 2_000

@@ -17,7 +17,9 @@ from dsdb_cli.importing.reconciling.outcome import counted
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.tables.arrays import to_numpy
 from dsdb_cli.importing.tables.names import find_columns, require_columns, unused_name
-from dsdb_cli.importing.tables.times.columns import TimeColumnFinder, TimeColumns, named_time_columns
+from dsdb_cli.importing.tables.times.column_finder import TimeColumnFinder
+from dsdb_cli.importing.tables.times.column_names import named_time_columns
+from dsdb_cli.importing.tables.times.columns import TimeColumns
 from dsdb_cli.importing.tables.times.parts import Times
 from dsdb_cli.importing.tables.times.strings import TimeStrings
 from dsdbd.model.timestamps import MAX_TIME_NS, PRECISION_NS

@@ -1,70 +1,21 @@
-"""Selects the columns that contain the time of each row, by their names and a sample of their cells. Pure."""
+"""Joins the columns that contain the parts of a time into one string per row. Pure."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb_cli.importing.tables.arrays import integers, matches, to_ascii
-from dsdb_cli.importing.tables.times import patterns
-from dsdb_cli.importing.tables.times.epochs import NUMBER
-
-_TIME_NAMES = (
-    "time", "timestamp", "datetime", "dateandtime", "datetimeutc", "timeutc", "utctime", "utc", "date",
-    "zeit", "zeitstempel", "zeitpunkt", "datumzeit", "datumuhrzeit", "datumundzeit", "datumunduhrzeit", "datum",
-    "uhrzeit", "ts", "epoch", "unix", "unixtime", "unixtimestamp", "localtime", "lastchanged", "lastupdated",
-    "createdat", "recordedat", "measuredat", "horodatage", "dateheure", "fecha", "fechahora", "hora", "tijd",
-    "tijdstip", "dato", "tidspunkt", "czas", "dataora",
-)  # fmt: skip
-"""The names of time columns, the most likely first."""
-_TIME_WORD = re.compile(
-    r"time(?!zone|s$|out|r$)|date|datum|zeit|tijd|fecha|epoch|yyyymm|^(?:dt|t|day|start|period|tag)$"
+from dsdb_cli.importing.tables.arrays import to_ascii
+from dsdb_cli.importing.tables.times.column_names import (
+    PART_NAMES,
 )
-_CLOCK_WORD = re.compile(
-    r"time(?!zone)|zeit|tijd|heure|hora|clock|czas|hhmm|hrmn|^(?:start|begin|from|von|tid|ora)|^(?:[lpmce]st|gmt)$"
-)
-_PART_NAMES = {
-    "year": ("year", "yr", "yy", "yyyy", "jahr", "jaar", "annee", "année", "año", "ano", "anno"),
-    "month": ("month", "mon", "mo", "mm", "monat", "maand", "mois", "mes", "mese"),
-    "day": ("day", "dd", "dy", "da", "tag", "dag", "jour", "dia", "día", "giorno", "dayofmonth"),
-    "day_of_year": ("doy", "dayofyear", "yday", "jday", "julianday"),
-    "hour": ("hour", "hr", "hh", "hh24", "he", "hourending", "stunde", "std", "uur", "heure", "hora", "ora"),
-    "minute": ("minute", "min", "mn", "mi", "mm"),
-    "second": ("second", "sec", "ss", "sekunde"),
-    "quarter": ("quarter", "qtr", "quartal"),
-}
-_PART_RANGES = {
-    "year": (0, 2261), "month": (1, 12), "day": (1, 31), "day_of_year": (1, 366), "hour": (0, 24), "minute": (0, 59),
-    "second": (0, 60), "quarter": (1, 4),
-}  # fmt: skip
-_ZONE_NAMES = ("tz", "tzcd", "timezone", "zone", "zeitzone", "utcoffset", "timeoffset", "offset")
-_IN_BRACKETS = re.compile(r"[(\[][^()\[\]]*+[)\]]")
-_MIDNIGHT = r"[T ]0?0:00(?::00(?:\.0+)?)?$"
-_HAS_CLOCK = r"\d:\d|^\d{10}|\d[T _]\d{4}|[-/.]\d+[T ]\d"
-_SMALL_INTEGER = r"^\d{1,4}(?:\.0+)?$"
 
-
-def _word(name: str) -> str:
-    """Return a name without case, spaces, punctuation and text in brackets."""
-    bare = _IN_BRACKETS.sub("", name) or name
-    return "".join(char for char in bare.casefold() if char.isalnum())
-
-
-def is_time_name(name: str) -> bool:
-    """Return whether a name suggests that the column contains a time or a year."""
-    word = _word(name)
-    return word in _TIME_NAMES or word in _PART_NAMES["year"] or (len(word) < 40 and bool(_TIME_WORD.search(word)))
-
-
-def named_time_columns(names: Sequence[str]) -> list[int]:
-    """Return the columns that have a usual name for a time column, the most likely first."""
-    words = [_word(name) for name in names]
-    return [words.index(word) for word in _TIME_NAMES if word in words]
+MIDNIGHT = r"[T ]0?0:00(?::00(?:\.0+)?)?$"
+_DIGITS = {"hhmm": 4, "hhmmss": 6, "day_of_year": 3, "hour": 2, "minute": 2, "second": 2}
+_SEPARATORS = {"month": "-", "day": "-", "day_of_year": "-", "quarter": "Q", "minute": ":", "second": ":"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +23,7 @@ class TimeColumns:
     """The columns that are joined into one string per row: each column's position and its role.
 
     The roles are ``date`` (with or without a time of day), ``clock``, ``hhmm`` and ``hhmmss`` (a time of day as a
-    number), ``zone``, the keys of ``_PART_NAMES``, and ``text`` for a column that -time-format describes.
+    number), ``zone``, the keys of ``PART_NAMES``, and ``text`` for a column that -time-format describes.
     """
 
     parts: tuple[tuple[int, str], ...]
@@ -90,13 +41,13 @@ class TimeColumns:
         joined = None
         for position, role in self.parts:
             cells = to_ascii(columns[position])
-            if role in _PART_NAMES:
+            if role in PART_NAMES:
                 cells = pc.replace_substring_regex(cells, r"\.0+$", "")
             if role == "year":
                 cells = pc.replace_substring_regex(cells, r"^([5-9]\d)$", r"19\1")
                 cells = pc.replace_substring_regex(cells, r"^(\d\d)$", r"20\1")
             elif role == "date" and roles - {"date", "zone"}:
-                cells = pc.replace_substring_regex(cells, _MIDNIGHT, "")
+                cells = pc.replace_substring_regex(cells, MIDNIGHT, "")
             elif role == "clock":
                 cells = pc.replace_substring_regex(cells, r"^(\d+:\d+(?::\d+)?)(?: +[-–] +\d.*|–\d.*)$", r"\1")
                 cells = pc.replace_substring_regex(cells, r"^(\d+:\d\d)-\d+:\d\d$", r"\1")
@@ -108,174 +59,3 @@ class TimeColumns:
                     cells = pc.replace_substring_regex(cells, r"^(\d\d)(\d\d)$", r"\1:\2")
             joined = cells if joined is None else pc.binary_join_element_wise(joined, cells, _SEPARATORS.get(role, " "))
         return pc.utf8_trim_whitespace(joined)
-
-
-_DIGITS = {"hhmm": 4, "hhmmss": 6, "day_of_year": 3, "hour": 2, "minute": 2, "second": 2}
-_SEPARATORS = {"month": "-", "day": "-", "day_of_year": "-", "quarter": "Q", "minute": ":", "second": ":"}
-
-
-class TimeColumnFinder:
-    """Examines the names of a table and the cells of its first rows."""
-
-    def __init__(self, names: Sequence[str], sample: Sequence[Any], unnamed: Sequence[bool]) -> None:
-        self._names = names
-        self._words = [_word(name) for name in names]
-        self._unnamed = unnamed
-        self._sample = [to_ascii(cells.filter(pc.not_equal(cells, ""))) for cells in sample]
-        self._rows = len(sample[0])
-
-    def given(self, positions: Sequence[int], *, has_format: bool) -> TimeColumns:
-        """Assign roles to the columns that -time lists."""
-        if has_format or len(positions) == 1:
-            return TimeColumns(tuple((position, "text") for position in positions))
-        first, *others = positions
-        if self._share(first, _SMALL_INTEGER) > 0.5 and all(self._date_share(other) < 0.5 for other in others):
-            is_ordinal = self._words[others[0]] in _PART_NAMES["day_of_year"]
-            parts = list(
-                zip(positions, ("year", "day_of_year") if is_ordinal else ("year", "month", "day"), strict=False)
-            )
-        else:
-            # The time of day may be listed before the date.
-            date = next((position for position in positions if self._date_share(position) > 0.5), first)
-            parts = [(date, "date")]
-        following = iter(("minute", "second"))
-        for position in [position for position in positions if position not in dict(parts)]:
-            if self._share(position, f"^(?:{patterns.ZONE})$") > 0.5:
-                parts.append((position, "zone"))
-            elif parts[-1][1] in ("hour", "minute"):
-                parts.append((position, next(following)))
-            else:
-                parts.append((position, self._numeric_clock(position, is_given=True) or "clock"))
-        return TimeColumns(tuple(parts))
-
-    def find(self) -> TimeColumns | None:
-        """Return the columns with the time, or None if there are none."""
-        named = named_time_columns(self._names)
-        rest = sorted(
-            set(range(len(self._names))) - set(named), key=lambda one: (not is_time_name(self._names[one]), one)
-        )
-        date = next((position for position in [*named, *rest] if self._has_times(position)), None)
-        parts = self._date_parts()
-        is_better = date is None or (len(parts) > 2 and not is_time_name(self._names[date]) and date > parts[0][0])
-        if not parts or not is_better:
-            if date is None:
-                date = next((position for position in [*named, *rest] if self._has_years(position)), None)
-            if date is None:
-                return TimeColumns(((named[0], "date"),)) if named else None
-            parts = [(date, "date")]
-        if parts[-1][1] in ("day", "day_of_year") or (parts[-1][1] == "date" and self._is_date_only(parts[0][0])):
-            parts += self._clock_parts(dict(parts))
-        return TimeColumns((*parts, *self._zone_part(parts)))
-
-    def _share(self, position: int, pattern: str) -> float:
-        cells = self._sample[position]
-        return float(matches(cells, pattern).mean()) if len(cells) else 0.0
-
-    def _date_share(self, position: int) -> float:
-        cells = self._sample[position]
-        return float(patterns.are_dates(cells).mean()) if len(cells) else 0.0
-
-    def _has_times(self, position: int) -> bool:
-        """Return whether a column has dates or epoch times. Numbers count only if the name suggests a time."""
-        if 2 * len(self._sample[position]) < self._rows and position not in named_time_columns(self._names):
-            return False
-        if self._share(position, NUMBER) <= 0.5:
-            return self._date_share(position) >= 0.5
-        is_named = is_time_name(self._names[position]) or self._unnamed[position]
-        return is_named and self._share(position, r"^-?\d{9}|^(?:1[7-9]|2[01])\d\d[01]\d[0-3]\d$") > 0.5
-
-    def _has_years(self, position: int) -> bool:
-        is_named = is_time_name(self._names[position]) or self._words[position] in _PART_NAMES["month"]
-        return is_named and self._share(position, patterns.YEAR_OR_MONTH) > 0.9
-
-    def _is_date_only(self, position: int) -> bool:
-        cells = pc.replace_substring_regex(self._sample[position], _MIDNIGHT, "")
-        return float(matches(cells, _HAS_CLOCK).mean()) < 0.1
-
-    def _part(self, role: str, taken: dict[int, str]) -> list[tuple[int, str]]:
-        """Return the first column whose name and numbers fit one part of a date or time, as a list of one or none."""
-        low, high = _PART_RANGES[role]
-        for position, word in enumerate(self._words):
-            if position in taken or word.removesuffix("utc") not in _PART_NAMES[role]:
-                continue
-            if role == "month" and self._share(position, f"^(?i:{'|'.join(patterns.MONTHS)})") > 0.9:
-                return [(position, role)]
-            if self._share(position, _SMALL_INTEGER) > 0.9:
-                numbers = self._small_integers(position)
-                if ((numbers >= low) & (numbers <= high)).mean() > 0.9:
-                    return [(position, role)]
-        return []
-
-    def _small_integers(self, position: int) -> Any:
-        cells = self._sample[position]
-        return integers(pc.replace_substring_regex(cells.filter(pa.array(matches(cells, _SMALL_INTEGER))), r"\..*", ""))
-
-    def _date_parts(self) -> list[tuple[int, str]]:
-        """Return separate columns for the year and the month, day or quarter."""
-        year = self._part("year", {})
-        month = self._part("month", dict(year)) if year else []
-        day = self._part("day", dict(year + month)) if month else []
-        if not year or day:
-            return year + month + day
-        finest = self._part("day_of_year", dict(year)) or month or self._part("quarter", dict(year))
-        return year + finest if finest else []
-
-    def _clock_parts(self, taken: dict[int, str]) -> list[tuple[int, str]]:
-        """Return the columns with the time of day that belongs to a date."""
-        last = max(taken)
-        others = [position for position in range(len(self._names)) if position not in taken]
-        dates = self._sample[last]
-        repeats = len(pc.unique(dates)) < len(dates)
-        named = named_time_columns(self._names)
-        for position in sorted(others, key=lambda one: (one not in named, abs(one - last), one < last)):
-            is_near = abs(position - last) == 1 or position + 1 == min(taken)
-            is_named = position in named or (is_near and self._unnamed[position])
-            is_named |= (is_near or repeats) and bool(_CLOCK_WORD.search(self._words[position]))
-            if self._share(position, patterns.CLOCK_ONLY) > 0.8 and (is_named or (is_near and repeats)):
-                return [(position, "clock")]
-            role = self._numeric_clock(position) if is_named and (repeats or position in named) else ""
-            if self._unnamed[position] and self._share(position, r"^(?:\d{4}|\d{6})$") < 1:
-                continue
-            if role and self._words[position] not in _PART_NAMES["hour"]:
-                return [(position, role)]
-        parts = self._part("hour", taken)
-        if not parts:
-            hours = [position for position in others if self._words[position] in _PART_NAMES["hour"]]
-            return [(position, role) for position in hours[:1] if (role := self._numeric_clock(position))]
-        for role in ("minute", "second"):
-            found = self._part(role, taken | dict(parts))
-            if not found or found[0][0] != parts[-1][0] + 1:
-                break
-            parts += found
-        return parts
-
-    def _numeric_clock(self, position: int, *, is_given: bool = False) -> str:
-        """Return the role of a column that has the time of day as a number, or an empty string."""
-        if self._share(position, r"^\d{1,6}(?:\.\d+)?$") < 0.9:
-            return ""
-        if self._share(position, r"^(?:(?:[01]?\d|2[0-4])[0-5]\d[0-5]\d(?:\.\d+)?|\d{0,2}[0-5]?\d)$") > 0.99:
-            if self._share(position, r"^\d{5,6}") > 0:
-                is_mixed = self._share(position, r"^\d{4}$") > 0 and self._share(position, r"^\d{5}(?:\.|$)") == 0
-                return "hhmm" if is_mixed else "hhmmss"
-            numbers = self._small_integers(position)
-            if len(numbers) and self._share(position, r"^\d{3,4}$") > 0 and numbers.max() <= 2400:
-                return "hhmm"
-            if len(numbers) and numbers.max() <= 24 and (is_given or len(set(numbers.tolist())) < len(numbers)):
-                return "hour"
-        return ""
-
-    def _zone_part(self, parts: list[tuple[int, str]]) -> list[tuple[int, str]]:
-        if parts[-1][1] == "date" and (self._is_date_only(parts[0][0]) or self._share(parts[0][0], _HAS_ZONE) > 0):
-            return []
-        if parts[-1][1] in ("year", "month", "day", "day_of_year", "quarter"):
-            return []
-        found = [
-            (position, "zone")
-            for position, word in enumerate(self._words)
-            if word in _ZONE_NAMES and self._share(position, _ZONE_CELL) > 0.9 and position not in dict(parts)
-        ]
-        return found[:1]
-
-
-_HAS_ZONE = rf"^\d+(?:\.\d+)?$|\d:\d\d.*(?:{patterns.ZONE})$"
-_ZONE_CELL = r"^(?:[A-Z]{2,3}[TZ]|UTC|(?:UTC|GMT)[+-][\d:]+|[+-]\d\d:?\d\d)$"

@@ -143,3 +143,11 @@ def test_rows_of_different_files_must_not_overwrite_each_other(tmp_path):
     lines, _, notes = read(tmp_path / "air", "-tags", "room")
     assert len(lines) == 4
     assert "c.csv: not Parquet, not imported" in notes
+
+
+def test_equal_numbers_of_different_types_conflict(tmp_path):
+    (tmp_path / "air").mkdir()
+    for name, value in (("a", 1), ("b", 1.0)):
+        pq.write_table(pa.table({"time": [SECOND], "v": [value]}), tmp_path / "air" / f"{name}.parquet")
+    with pytest.raises(SourceError, match="would overwrite"):
+        read(tmp_path / "air")

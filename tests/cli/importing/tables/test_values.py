@@ -78,3 +78,8 @@ def test_the_shortcut_for_plain_numbers_agrees_with_python_and_the_general_path(
     column.decide()
     expected = [*map(float if decimals else int, texts), None]
     assert column.convert(cells, ".")[0].to_pylist() == column.convert_distinct(cells, ".")[0].to_pylist() == expected
+
+
+def test_a_table_without_any_value_is_an_error(tmp_path):
+    lines, mistakes, _ = read_text(tmp_path, "time,room\n2026-01-01,a\n", "-tags", "room")
+    assert (lines, len(mistakes)) == ([], 1)

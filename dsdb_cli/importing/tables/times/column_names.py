@@ -1,0 +1,51 @@
+"""The names that people and programs give to columns with times. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+_TIME_NAMES = (
+    "time", "timestamp", "datetime", "dateandtime", "datetimeutc", "timeutc", "utctime", "utc", "date",
+    "zeit", "zeitstempel", "zeitpunkt", "datumzeit", "datumuhrzeit", "datumundzeit", "datumunduhrzeit", "datum",
+    "uhrzeit", "ts", "epoch", "unix", "unixtime", "unixtimestamp", "localtime", "lastchanged", "lastupdated",
+    "createdat", "recordedat", "measuredat", "horodatage", "dateheure", "fecha", "fechahora", "hora", "tijd",
+    "tijdstip", "dato", "tidspunkt", "czas", "dataora",
+)  # fmt: skip
+"""The names of time columns, the most likely first."""
+_TIME_WORD = re.compile(
+    r"time(?!zone|s$|out|r$)|date|datum|zeit|tijd|fecha|epoch|yyyymm|^(?:dt|t|day|start|period|tag)$"
+)
+CLOCK_WORD = re.compile(
+    r"time(?!zone)|zeit|tijd|heure|hora|clock|czas|hhmm|hrmn|^(?:start|begin|from|von|tid|ora)|^(?:[lpmce]st|gmt)$"
+)
+PART_NAMES = {
+    "year": ("year", "yr", "yy", "yyyy", "jahr", "jaar", "annee", "année", "año", "ano", "anno"),
+    "month": ("month", "mon", "mo", "mm", "monat", "maand", "mois", "mes", "mese"),
+    "day": ("day", "dd", "dy", "da", "tag", "dag", "jour", "dia", "día", "giorno", "dayofmonth"),
+    "day_of_year": ("doy", "dayofyear", "yday", "jday", "julianday"),
+    "hour": ("hour", "hr", "hh", "hh24", "he", "hourending", "stunde", "std", "uur", "heure", "hora", "ora"),
+    "minute": ("minute", "min", "mn", "mi", "mm"),
+    "second": ("second", "sec", "ss", "sekunde"),
+    "quarter": ("quarter", "qtr", "quartal"),
+}
+_IN_BRACKETS = re.compile(r"[(\[][^()\[\]]*+[)\]]")
+ZONE_NAMES = ("tz", "tzcd", "timezone", "zone", "zeitzone", "utcoffset", "timeoffset", "offset")
+
+
+def name_word(name: str) -> str:
+    """Return a name without case, spaces, punctuation and text in brackets."""
+    bare = _IN_BRACKETS.sub("", name) or name
+    return "".join(char for char in bare.casefold() if char.isalnum())
+
+
+def is_time_name(name: str) -> bool:
+    """Return whether a name suggests that the column contains a time or a year."""
+    word = name_word(name)
+    return word in _TIME_NAMES or word in PART_NAMES["year"] or (len(word) < 40 and bool(_TIME_WORD.search(word)))
+
+
+def named_time_columns(names: Sequence[str]) -> list[int]:
+    """Return the columns that have a usual name for a time column, the most likely first."""
+    words = [name_word(name) for name in names]
+    return [words.index(word) for word in _TIME_NAMES if word in words]
