@@ -114,7 +114,7 @@ def read_table(data: Any) -> Any:
         return pa.table(data)
     raise TypeError(
         f"no rows: {type(data).__name__}. Give a data frame of Polars or pandas, an Arrow table, a dictionary, or a "
-        "list of dictionaries."
+        f"list of dictionaries.{' Call collect() first.' if hasattr(data, 'collect') else ''}"
     )
 
 
@@ -138,6 +138,10 @@ def _from_pandas(frame: Any) -> Any:
     """Convert a pandas data frame, with a column for each index level that is not merely the row number."""
     if _is_pandas(frame.index, "PeriodIndex"):
         frame = frame.to_timestamp()
+    for level, name in enumerate(frame.index.names):
+        is_column = name is not None and list(frame.columns).count(name) == 1
+        if is_column and not frame.index.get_level_values(level).equals(sys.modules["pandas"].Index(frame[name])):
+            raise ValueError(f"the index and a column are both named {name!r} but differ: rename one of them")
     # By default, Arrow omits a RangeIndex even if it has a name, and pandas can choose one for any integer column.
     return pa.Table.from_pandas(frame, preserve_index=True if frame.index.name is not None else None)
 
@@ -167,7 +171,16 @@ def resolve_index(table: Any, time: str, tags: Sequence[str]) -> tuple[Any, str 
         )
     keys = [time, *tags]
     may_identify_rows = labels or (dropped and len(levels) > 1)
-    if may_identify_rows and set(keys) <= set(table.column_names) and _distinct_rows(table, keys) < len(table):
+    named = [field.name for field in levels if field.name not in (*keys, *unnamed)] if len(levels) > 1 else []
+    distinct = len(table)
+    if (may_identify_rows or named) and set(keys) <= set(table.column_names):
+        distinct = _distinct_rows(table, keys)
+    if named and distinct < len(table) and _distinct_rows(table, [*keys, *named]) > distinct:
+        raise ValueError(
+            "rows with the same time and tags would overwrite each other, because index levels are stored as fields: "
+            f"pass tags={[*tags, *named]!r}"
+        )
+    if may_identify_rows and distinct < len(table):
         raise ValueError(
             "rows with the same time and tags would overwrite each other, because an index level without a name is "
             "not stored: name it with rename_axis and add it to tags"

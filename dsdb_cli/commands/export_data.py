@@ -16,6 +16,7 @@ from dsdb_cli.exporting.stale_results import StaleResults
 from dsdb_cli.exporting.target import Target
 from dsdb_cli.exporting.target_path import new_directory, new_file
 from dsdb_cli.importing.report import Report
+from dsdb_cli.output.table import counted
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.connect import open_client
 
@@ -62,7 +63,8 @@ def run_export(words: Sequence[str], environ: Mapping[str, str]) -> int:
     measurements = sum(len(policy.measurements) for policies in catalog.values() for policy in policies)
     skipped = target.skipped if isinstance(target, LineFile) else Counter()
     points -= skipped.total()
-    report.say(f"{options.target}: {points:,} points of {measurements:,} measurements are written.")
+    written = f"{counted(points, 'point')} of {counted(measurements, 'measurement')} {'is' if points == 1 else 'are'}"
+    report.say(f"{options.target}: {written} written.")
     if stale.warning:
         report.say(f"The export may be incomplete: {stale.warning}.")
     for cause, count in skipped.most_common(_MAX_REPORTED_CAUSES):

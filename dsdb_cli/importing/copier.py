@@ -9,7 +9,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
 from dsdb_cli.errors import ConnectionFailed
-from dsdb_cli.importing.definitions import define, run
+from dsdb_cli.importing.definitions import check_default_policy, define, run
 from dsdb_cli.importing.pace import Pace
 from dsdb_cli.importing.reconciling.ledger import Ledger
 from dsdb_cli.importing.report import Report
@@ -129,8 +129,11 @@ class Copier:
             self.progress.rejected += item.rows
             self.progress.errors += not item.rows
             self._report.mistake(item.place, item.cause, item.text, max(1, item.rows))
-        elif told := define(self._client, item.statement):
-            self._take(told)
+        else:
+            told = define(self._client, item.statement)
+            warning = check_default_policy(self._client, item.statement) if item.names_default else None
+            for remark in filter(None, (told, warning)):
+                self._take(remark)
 
     def _submit(self, pool: ThreadPoolExecutor, points: Points) -> None:
         valid = self._ledger.add(points) if self._ledger else points.count

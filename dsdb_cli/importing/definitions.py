@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from typing import Any
 
 from dsdb_cli.importing.source import Mistake, Note
 from dsdb_cli.server.client import Client
@@ -18,6 +19,7 @@ _WITH_POLICY = re.compile(
 )
 _POLICY = re.compile(rf"(CREATE RETENTION POLICY {_NAME} ON {_NAME} DURATION \w+)( SHARD DURATION \w+)?")
 _ANY_POLICY = re.compile(rf"\s*CREATE\s+RETENTION\s+POLICY\s+{_NAME}\s+ON\s+{_NAME}", re.IGNORECASE)
+_USER = re.compile(rf"\s*CREATE\s+USER\s+{_NAME}(?=\s+WITH\s+PASSWORD\s)", re.IGNORECASE)
 _NO_DATABASE = "database not found"
 _NOT_AN_ADMINISTRATOR = "requires admin privilege"
 _CONFLICT = "retention policy conflicts with an existing policy"
@@ -40,13 +42,34 @@ def define(client: Client, statement: str) -> Note | Mistake | None:
         error = run(client, _with_copies(client, added + (consistency or "")))
     if not error:
         return None
-    shown = "a statement with a password" if holds_secret(statement) else statement
+    shown = without_password(statement)
     if error.endswith("already exists"):
         return Note(f"{error}, and stays as it is: {shown}")
     if _NOT_AN_ADMINISTRATOR in error and (_WITH_POLICY.fullmatch(statement) or _ANY_POLICY.match(statement)):
         # A user who may only write can import into existing retention policies. If one is missing, the write fails.
         return Note(f"Skipped because only an administrator can run it: {shown}")
     return Mistake(shown, error)
+
+
+def without_password(statement: str) -> str:
+    """Return a statement as it can be shown."""
+    if not holds_secret(statement):
+        return statement
+    user = _USER.match(statement)
+    return user[0].strip() if user else "a statement with a password"
+
+
+def check_default_policy(client: Client, statement: str) -> Note | None:
+    """Return a note if the retention policy of ``CREATE DATABASE … WITH`` is not the default in the cluster."""
+    parts = _WITH_POLICY.fullmatch(statement)
+    default = _default_policy(client, parts[1]) if parts else {}
+    if not parts or not default or parts[6] in (default["name"], quote_identifier(default["name"])):
+        return None
+    return Note(
+        f"Not copied: the default retention policy of {parts[1]}, because the database exists and has the default "
+        f"{quote_identifier(default['name'])}. To make queries without a retention policy find the imported points, "
+        f"run: ALTER RETENTION POLICY {parts[6]} ON {parts[1]} DEFAULT"
+    )
 
 
 def alter_shard_duration(database: str, policy: str, duration: str) -> str:
@@ -67,15 +90,15 @@ def _with_copies(client: Client, statement: str) -> str:
     if parts is None:
         return statement
     begin, _, database, shards = parts.groups()
-    return f"{begin} REPLICATION {_copies(client, database)}{shards or ''}"
+    return f"{begin} REPLICATION {_default_policy(client, database).get('replicaN', 1)}{shards or ''}"
 
 
-def _copies(client: Client, database: str) -> int:
-    """The number of replicas that the cluster chose for the default policy of a database."""
-    for result in client.query(f"SHOW RETENTION POLICIES ON {database}").results:
+def _default_policy(client: Client, database: str) -> dict[str, Any]:
+    """Return the row of SHOW RETENTION POLICIES for the default of a database; it is empty if there is no default."""
+    for result in retry(lambda: client.query(f"SHOW RETENTION POLICIES ON {database}")).results:
         for series in result.series:
             for row in series.values:
                 values = dict(zip(series.columns, row, strict=True))
                 if values.get("default") is True:
-                    return int(values["replicaN"])
-    return 1
+                    return values
+    return {}

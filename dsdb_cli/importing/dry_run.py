@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dsdb_cli.importing.definitions import without_password
 from dsdb_cli.importing.import_run import shown_location
 from dsdb_cli.importing.kinds import open_source
 from dsdb_cli.importing.lines import each_line, parse_body, times_of
@@ -11,7 +12,6 @@ from dsdb_cli.importing.reconciling.outcome import Outcome, summary
 from dsdb_cli.importing.report import Report
 from dsdb_cli.importing.saved_position import Progress
 from dsdb_cli.importing.source import Countable, Definition, Mistake, Note, Points
-from dsdb_cli.shell.history import holds_secret
 from dsdbd.errors import DSDBError
 from dsdbd.model.line_protocol.parser import parse_lines
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, format_rfc3339nano
@@ -39,7 +39,7 @@ def dry_run(location: str, options: SourceOptions) -> bool:
                 progress.errors += not item.rows
                 report.mistake(item.place, item.cause, item.text, max(1, item.rows))
             elif isinstance(item, Definition):
-                report.say("a statement with a password" if holds_secret(item.statement) else item.statement)
+                report.say(without_password(item.statement))
             elif isinstance(item, Note):
                 report.say(item.text)
             else:

@@ -12,11 +12,12 @@ from dsdb_cli.importing.copier import Copier, CopyOptions
 from dsdb_cli.importing.kinds import open_source
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.reconciling.ledger import Ledger
-from dsdb_cli.importing.reconciling.outcome import Outcome, counted, summary
+from dsdb_cli.importing.reconciling.outcome import Outcome, summary
 from dsdb_cli.importing.report import Report
 from dsdb_cli.importing.saved_position import Progress, SavedPosition
 from dsdb_cli.importing.source import Countable, Points, Source
 from dsdb_cli.importing.totals import compare, holds_earlier_part
+from dsdb_cli.output.table import counted
 from dsdb_cli.server.client import Client
 from dsdb_cli.terminal import shown_lines
 
@@ -81,8 +82,8 @@ class _Run:
 
     def _check_resume(self, start: Progress) -> Progress:
         """Return the saved progress if the cluster still has the points that it counts; otherwise start over."""
-        if not start.position:
-            return start
+        if not start.position or not start.accepted:
+            return Progress(started_ns=start.started_ns)
         rows = counted(start.accepted, "row")
         self._say(f"an earlier import stopped after {rows}. Checking that they are still stored.")
         reason = "the cluster no longer has all of these rows"
@@ -113,7 +114,7 @@ class _Run:
             lines, different = compare(self._client, self._source.totals())
             if lines:
                 print(shown_lines("\n".join(lines)))
-            verdict = "" if progress.errors else " The source and the cluster have the same values."
+            verdict = "" if progress.errors or not lines else " The source and the cluster have the same values."
             verdict = (
                 f" The source and the cluster differ in {counted(different, 'measurement')}." if different else verdict
             )
@@ -137,7 +138,8 @@ class _Run:
         self._say(f"the import is incomplete. {summary(copier.progress, None, 'written')}")
         if copier.unconfirmed and _may_have_written(error):
             self._say(f"{counted(copier.unconfirmed, 'more row')} may be stored; the cluster did not confirm them.")
-        self._say(f"run the same command to resume. The position is saved in {self._saved.path}.")
+        rows = self._saved.load().accepted
+        self._say(f"run the same command to {f'resume after {rows:,} of these rows' if rows else 'start over'}.")
 
     def _say(self, text: str) -> None:
         self._report.say(f"{self._name}: {text}")

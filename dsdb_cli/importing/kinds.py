@@ -33,6 +33,7 @@ class Input:
 Recognise = Callable[[Input], bool]
 Open = Callable[[Input, SourceOptions], Source]
 
+_CSV = "dsdb_cli.importing.tables.csv.source"
 KINDS = (
     "dsdb_cli.importing.running_server",
     # A module with the functions `recognise` and `open_source`; the first one that recognises an input reads it.
@@ -40,7 +41,7 @@ KINDS = (
     "dsdb_cli.importing.tables.parquet.source",
     "dsdb_cli.importing.tables.csv.annotated",
     "dsdb_cli.importing.line_file",
-    "dsdb_cli.importing.tables.csv.source",
+    _CSV,
     "dsdb_cli.importing.influxdb_files.directory_source",
 )
 
@@ -54,11 +55,20 @@ def open_source(location: str, options: SourceOptions) -> Source:
         if recognise(found):
             opener: Open = module.open_source
             return opener(found, options)
+    if found.head and (options.table.delimiter or options.table.header is not None):
+        opener = import_module(_CSV).open_source
+        return opener(found, options)
     if found.path is not None and (data := data_directory_next_to(found.path)) is not None:
         raise SourceError(
             f"{location} has no points to import. For the points of this node, run: {import_command(data)}"
         )
-    raise SourceError(f"{location} is nothing that can be imported: dsdb import -help lists what is read.")
+    if found.path is not None and found.path.is_dir():
+        cause = "it has no Parquet files, no export, and no shards or backups of InfluxDB"
+    elif b"\0" in found.head or not found.head.strip():
+        cause = "it is empty, or is a binary file other than Parquet"
+    else:
+        cause = "it is neither line protocol nor a table with a column of times; for a table, use -delimiter or -header"
+    raise SourceError(f"{location} cannot be imported: {cause}. dsdb import -help lists the supported sources.")
 
 
 def _examine(location: str) -> Input:

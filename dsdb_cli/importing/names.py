@@ -14,7 +14,7 @@ from dsdb_cli.importing.source import Note
 from dsdbd.model.line_protocol.grammar import LineProblem, ScannedPoint, scan_point
 from dsdbd.model.series import Series
 
-_UNUSUAL = re.compile(r"[\\\n\r\t\0]|\A#")
+_UNUSUAL = re.compile(r"[\\\n\r\t\0]|\A[#\ufeff]")
 """Matches in every name that may be misread."""
 _FIELD_ESCAPES = str.maketrans({",": r"\,", " ": r"\ ", "=": r"\=", '"': r"\""})
 _CAUSE = "cannot be written as line protocol, so its values are not copied"
@@ -78,7 +78,7 @@ def _survives(series: Series) -> bool:
 
 def _parsed(line: str) -> ScannedPoint | None:
     """Return the point that a server reads from a line; None if it reads none, or more than one."""
-    if line.startswith("#") or [found.text for found in each_line(f"{line}\n".encode())] != [line.encode()]:
+    if line.startswith(("#", "\ufeff")) or [found.text for found in each_line(f"{line}\n".encode())] != [line.encode()]:
         return None
     try:
         return scan_point(line)

@@ -54,7 +54,10 @@ class Policy:
     def expiry_note(self, database: str) -> Note:
         """Return the note that expired points, which the source has not removed yet, are not copied."""
         days = self.duration_ns / _DAY_NS
-        return Note(f"{database}.{self.name} keeps points for {days:g} days: older points are not copied.")
+        return Note(
+            f"Not copied: points of {database}.{self.name} that are older than its duration of {days:g}d. "
+            "InfluxDB returns such points until their whole shard has expired."
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +93,7 @@ def define_databases(databases: Iterable[Database]) -> Iterator[Definition]:
         name = quote_identifier(database.name)
         default = next((policy for policy in database.policies if policy.name == database.default_policy), None)
         options = f" WITH {_kept(default)}{_shards(default)} NAME {quote_identifier(default.name)}" if default else ""
-        yield Definition(f"CREATE DATABASE {name}{options}")
+        yield Definition(f"CREATE DATABASE {name}{options}", names_default=True)
         for policy in database.policies:
             if policy is not default:
                 begin = f"CREATE RETENTION POLICY {quote_identifier(policy.name)} ON {name}"

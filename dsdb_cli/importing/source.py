@@ -15,9 +15,13 @@ from dsdbd.model.field_type import FieldType
 
 @dataclass(frozen=True, slots=True)
 class Definition:
-    """A statement that makes a database, a retention policy, a user or a continuous query."""
+    """A statement that creates a database, a retention policy, a user or a continuous query.
+
+    ``names_default`` is true if the retention policy of ``CREATE DATABASE … WITH`` is known to be the source's default.
+    """
 
     statement: str
+    names_default: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -64,6 +64,8 @@ for index in [7, 0, 3], [0, 0, 1], list("xyz"), pandas.MultiIndex.from_arrays([[
 for keys in "time", "host", ["host", "time"]:
     assert stored(frame.set_index(keys), tags="host") == everything
 assert stored(frame.set_index("time", drop=False)) == everything
+rejected(frame.assign(time=noon).set_index(["time", "host"]), ValueError, "pass tags=['host']")
+rejected(frame.set_axis(pandas.Index([7, 8, 9], name="v")), ValueError, "both named 'v'")
 assert stored(frame.set_index("time").rename_axis("measured")) == everything
 assert stored(frame.set_index([pandas.Index([5, 6, 7]), "time"]).rename_axis([None, None])) == everything
 assert stored(frame.rename_axis("id"))["id"] == [0, 1, 2]

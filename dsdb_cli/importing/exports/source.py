@@ -62,7 +62,8 @@ class ExportSource:
             yield from self._contents.problems
         if not self._options.retention_policy:
             for database in self._contents.policies:
-                yield from map(Definition, self._statements(database))
+                is_known = database in self._contents.defaults
+                yield from (Definition(text, names_default=is_known) for text in self._statements(database))
         for (database, name), of_policy in files.items():
             yield from self._read_policy(database, self._contents.policies[database][name], of_policy)
 

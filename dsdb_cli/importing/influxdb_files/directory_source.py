@@ -105,8 +105,9 @@ class _Selection:
         self.users = files.metadata.users if files.metadata and not self.is_partial else []
         if self.is_partial and not self.policies:
             wanted = ".".join(filter(None, (options.database, options.retention_policy)))
-            names = ", ".join(filter(is_copied, self.all_names)) or "none"
-            raise SourceError(f'{path} has no database or retention policy "{wanted}"; its databases are: {names}.')
+            known = [f"{one.name}.{policy.name}" for one in listed if is_copied(one.name) for policy in one.policies]
+            names = ", ".join(known or filter(is_copied, self.all_names)) or "nothing"
+            raise SourceError(f'{path} has no database or retention policy "{wanted}"; it has {names}.')
 
     def _is_wanted(self, database: str, policy: str = "") -> bool:
         return not database or (

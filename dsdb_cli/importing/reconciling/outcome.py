@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from dsdb_cli.importing.reconciling.ledger import Count
 from dsdb_cli.importing.saved_position import Progress
+from dsdb_cli.output.table import counted
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,8 +38,3 @@ def summary(progress: Progress, outcome: Outcome | None, verb: str = "stored") -
     read = progress.accepted + progress.rejected + sum(progress.skipped.values())
     errors = f" See the {counted(progress.errors, 'other error')} above." if progress.errors else ""
     return f"{counted(read, 'row')} read: {', '.join(parts)}.{errors}"
-
-
-def counted(number: int, noun: str) -> str:
-    """Return ``1 row`` or ``1,200 rows``."""
-    return f"{number:,} {noun}{'' if number == 1 else 's'}"

@@ -11,7 +11,7 @@ from dsdb_cli.importing.running_server.plan import Measurement
 from dsdb_cli.importing.schema import Database, Policy, ShardGroup, User
 from dsdb_cli.shell.command_parser import quote_identifier
 from dsdbd.model.field_type import FieldType
-from dsdbd.model.timestamps import parse_time
+from dsdbd.model.timestamps import MAX_TIME_NS, parse_time
 
 _Value = TypeVar("_Value")
 _DURATION = re.compile(r"(?:(\d+)h)?(?:(\d+)m)?(?:(\d+)s)?")
@@ -23,7 +23,10 @@ def read_databases(server: Server) -> list[Database]:
     subscriptions = server.show("SHOW SUBSCRIPTIONS")
     groups: dict[tuple[str, str], set[ShardGroup]] = {}
     for _, row in server.show("SHOW SHARDS"):
-        group = ShardGroup(row["shard_group"], parse_time(row["start_time"]), parse_time(row["end_time"]))
+        end_ns = parse_time(row["end_time"])
+        # SHOW SHARDS rounds the end of the last possible shard group down to a second.
+        end_ns = MAX_TIME_NS + 1 if end_ns > MAX_TIME_NS - 10**9 else end_ns
+        group = ShardGroup(row["shard_group"], parse_time(row["start_time"]), end_ns)
         groups.setdefault((row["database"], row["retention_policy"]), set()).add(group)
     databases = []
     for name in (row["name"] for _, row in server.show("SHOW DATABASES")):

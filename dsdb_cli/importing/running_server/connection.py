@@ -112,7 +112,7 @@ class Server:
             try:
                 for document in documents(client.pieces(answer), answer.headers.get_content_type(), self._recode):
                     if error := document.get("error"):
-                        raise QueryFailed(f"{self.url} refuses to be read: {error}. {_advice(error)}", error)
+                        raise QueryFailed(f"{self.url} rejects the query: {error}. {_advice(error)}", error)
                     yield from document["results"]
             except (ValueError, TypeError, KeyError, AttributeError) as error:
                 client.close()

@@ -133,6 +133,9 @@ def _add(counted: Counted, measurement: Measurement, series: Mapping[str, Any]) 
         for column, value in zip(series["columns"][1:], row[1:], strict=True):
             if not value:
                 continue
+            if isinstance(value, str):
+                counted.error = 'InfluxDB cannot count the field "_name"'
+                continue
             if column.startswith("s"):
                 counted.sum += value if math.isfinite(value) else math.nan
                 continue

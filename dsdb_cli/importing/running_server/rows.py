@@ -17,6 +17,10 @@ from dsdbd.model.series import Series
 
 Fields = Sequence[tuple[str, FieldType | None]]
 """The field key and the type of each column after the time. If the type is None, it is that of the values."""
+_NAME_PROBLEM = (
+    'InfluxDB returns the measurement name instead of the field "_name", so this field is not copied. Import a backup '
+    "to copy it"
+)
 
 
 class Rows:
@@ -52,6 +56,9 @@ class Rows:
         times, *cells = zip(*self._rows, strict=True)
         columns: dict[str, Column] = {}
         for (name, kind), values in zip(self.fields, cells, strict=True):
+            if name == "_name" and set(values) - {None} == {self.measurement}:
+                self.problems.add(_NAME_PROBLEM)
+                continue
             array = _array(values, kind)
             if array.null_count == len(array):
                 continue

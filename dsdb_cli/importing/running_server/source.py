@@ -29,6 +29,7 @@ from dsdb_cli.importing.schema import (
     is_copied,
 )
 from dsdb_cli.importing.source import Item, Mistake, Note, Points, SourceError, Total
+from dsdb_cli.output.table import counted
 from dsdb_cli.server.client import Credentials
 from dsdb_cli.server.connect import connect
 from dsdb_cli.server.endpoint import split_address
@@ -155,7 +156,8 @@ class RunningServer:
         yield Note(f"Counting the values on {self._server.url} …")
         contents = [self._measure(database, policy) for database, policy in _policies(databases)]
         total = sum(content.values for content in contents)
-        yield Note(f"{total:,} values in {sum(len(content.measurements) for content in contents):,} measurements")
+        measurements = sum(len(content.measurements) for content in contents)
+        yield Note(f"{counted(total, 'value')} in {counted(measurements, 'measurement')}")
         before = 0
         for content in contents:
             if after is None or content.target >= after.target:
@@ -199,7 +201,7 @@ class RunningServer:
         target, cuts_ns = (database, policy.name), policy.boundaries_ns
         counts = count_values(self._server, target, wanted, cuts_ns=cuts_ns, sums="none")
         # A measurement that cannot be counted is still read.
-        sizes = [counted.fields.total() + bool(counted.error) for counted in counts]
+        sizes = [count.fields.total() + bool(count.error) for count in counts]
         found = [replace(one, values=size) for (one, _), size in zip(wanted, sizes, strict=True) if size]
         return _Content(database, policy, found)
 
@@ -250,7 +252,7 @@ class RunningServer:
             reads = [replace(read, span=read.span.within(wanted)) for read in request.reads]
             return reader.batches([read for read in reads if not read.span.is_empty])
 
-        position, values = "", 0
+        position, values = start._replace(done=done or start.done).text(), 0
         complete, finished = 0, set()
         given: Counter[int] = Counter()
         for number, item in read_jobs(planned(), batches, REQUESTS_AT_ONCE):

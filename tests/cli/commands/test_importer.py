@@ -107,8 +107,8 @@ def test_the_rate_is_kept(influxd: Any, dsdb: Any, database: str, tmp_path: Path
     [
         (["-import"], "file argument required\n"),
         (["-import", "-path", "nope"], "Cannot read nope: No such file or directory\n"),
-        (["-import", "-path", "."], ". is nothing that can be imported: "),
-        (["-import", "-path", "other"], "other is nothing that can be imported: "),
+        (["-import", "-path", "."], ". cannot be imported: "),
+        (["-import", "-path", "other"], "other cannot be imported: "),
         (["-import", "-path", "plain", "-precision", "rfc3339"], "The times of an import file are numbers"),
         (["-import", "-path", "plain"], "plain:2 is a point, and no database is known"),
     ],

@@ -55,7 +55,7 @@ def test_what_is_there_stays(cluster: Daemon, client: Client) -> None:
     statement = 'CREATE RETENTION POLICY "p" ON "e" DURATION 8w'
     assert define(client, statement) == Note(f"retention policy already exists, and stays as it is: {statement}")
     told = define(client, "CREATE USER u WITH PASSWORD 'y'")
-    assert told == Note("user already exists, and stays as it is: a statement with a password")
+    assert told == Note("user already exists, and stays as it is: CREATE USER u")
 
 
 def test_the_database_of_a_policy_is_created(cluster: Daemon, client: Client) -> None:

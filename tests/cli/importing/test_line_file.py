@@ -119,7 +119,7 @@ def test_points_without_a_database(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("text", ["", "Dear reader,\n", "\x00\x01\x02"])
 def test_other_files_are_refused(tmp_path: Path, text: str) -> None:
-    with pytest.raises(SourceError, match="export is nothing that can be imported"):
+    with pytest.raises(SourceError, match="export cannot be imported"):
         read(tmp_path / "export", text)
 
 

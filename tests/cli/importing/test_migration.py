@@ -166,3 +166,24 @@ def test_a_limit_that_no_query_can_meet_is_reported(dsdb: Any, cluster: Daemon, 
     assert done.returncode == 1
     assert "strict.autogen.m: max-select-point limit" in done.stderr
     assert "strict.autogen.m: not verified, because the source could not be counted" in done.stdout
+
+
+def test_what_a_query_cannot_return_is_reported(dsdb: Any, cluster: Daemon, tmp_path: Path) -> None:
+    with running_influxd(tmp_path) as server:
+        server.result("CREATE DATABASE odd WITH NAME month")
+        server.write("odd", 'a _name="x",v=1 5\nb _name=3,v=2 5\n\ufeffc v=3 5\nd v=4 9223372036854775806')
+        cluster.query("CREATE DATABASE odd")
+        done = dsdb("import", f"http://{server.address}", "-database", "odd", "-host", cluster.address)
+    assert done.returncode == 1
+    assert done.stderr.count('instead of the field "_name"') == 2
+    assert "the measurement name" in done.stderr and "the same values" not in done.stderr
+    assert 'ALTER RETENTION POLICY "month" ON "odd" DEFAULT' in done.stderr
+    stored = cluster.query("SELECT * FROM odd.month./.*/", epoch="ns")["results"][0]["series"]
+    expected = {"a": [[5, 1]], "b": [[5, 2]], "d": [[9223372036854775806, 4]]}
+    assert {series["name"]: series["values"] for series in stored} == expected
+
+
+def test_a_server_resumes_after_a_small_database(old: tuple[Influxd, Path]) -> None:
+    source = open_source(f"http://{old[0].address}", SourceOptions())
+    batch = next(item for item in list(source.read()) if isinstance(item, Points) and item.database == "home")
+    assert {item.database for item in source.read(batch.position) if isinstance(item, Points)} == {"home"}

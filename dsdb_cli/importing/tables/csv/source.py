@@ -11,7 +11,6 @@ import pyarrow as pa
 
 from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.reconciling.outcome import counted
 from dsdb_cli.importing.source import Mistake, Skipped, SourceError
 from dsdb_cli.importing.tables.arrays import matches
 from dsdb_cli.importing.tables.csv.fields import Fields
@@ -24,6 +23,7 @@ from dsdb_cli.importing.tables.rows import Rows, rejected_rows
 from dsdb_cli.importing.tables.table_source import TableSource
 from dsdb_cli.importing.tables.times.stated_zone import zone_in_names, zone_warning
 from dsdb_cli.importing.tables.times.strings import TimeStrings
+from dsdb_cli.output.table import counted
 from dsdbd.model.columns import Bools
 
 _SUFFIXES = (".csv", ".tsv", ".txt", ".tab", ".dat")

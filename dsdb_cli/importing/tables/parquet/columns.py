@@ -13,7 +13,6 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb_cli.importing.options import SourceOptions
-from dsdb_cli.importing.reconciling.outcome import counted
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.tables.arrays import to_numpy
 from dsdb_cli.importing.tables.names import find_columns, require_columns, unused_name
@@ -22,6 +21,7 @@ from dsdb_cli.importing.tables.times.column_names import named_time_columns
 from dsdb_cli.importing.tables.times.columns import TimeColumns
 from dsdb_cli.importing.tables.times.parts import Times
 from dsdb_cli.importing.tables.times.strings import TimeStrings
+from dsdb_cli.output.table import counted
 from dsdbd.model.timestamps import MAX_TIME_NS, PRECISION_NS
 
 _TYPES = {"float": pa.float64(), "integer": pa.int64(), "string": pa.string(), "boolean": pa.bool_()}

@@ -91,7 +91,7 @@ def test_an_import_goes_on_where_it_broke_off(influxd: Influxd, database: str, m
         again = [item for item in rest if isinstance(item, Points)]
         lines = {line for batch in [*confirmed, *again] for line in batch.body.decode().splitlines()}
         assert sorted(lines) == whole
-        assert sum(batch.count for batch in again) < 400
+        assert sum(batch.count for batch in again) == 400 - sum(one.count for one in confirmed) + confirmed[-1].read_again
 
 
 @pytest.fixture
@@ -164,7 +164,7 @@ def test_an_interrupted_import_goes_on(
     slow.send_signal(signal.SIGINT)
     said = slow.communicate(timeout=30)[1]
     assert slow.returncode == 130
-    assert f"Interrupted.\n{address}: " in said and "run the same command to resume" in said
+    assert f"Interrupted.\n{address}: " in said and "run the same command to " in said
     done = subprocess.run(
         [*command, cluster.address], env=shell_environment, capture_output=True, text=True, timeout=60, check=False
     )
