@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import signal
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
@@ -81,6 +82,8 @@ def run_import(words: Sequence[str], environ: Mapping[str, str]) -> int:
     if options.reads_nodes:
         # Only the daemon's program contains the storage engine.
         become_daemon(["import", *words])
+    # A service manager or a timeout gets the same report and saved position as Ctrl-C.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     gc.set_threshold(_COLLECTED_OBJECTS)
     if options.ask_source_password:
         credentials = Credentials(options.source.credentials.username, ask("password of the source: ", True))

@@ -8,20 +8,21 @@ from collections.abc import Generator
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
-from dsdb_cli.errors import ConnectionFailed
+from dsdb_cli.errors import ConnectionFailed, RequestRefused, ShellError
 from dsdb_cli.importing.definitions import check_default_policy, define, run
 from dsdb_cli.importing.pace import Pace
 from dsdb_cli.importing.reconciling.ledger import Ledger
 from dsdb_cli.importing.report import Report
 from dsdb_cli.importing.saved_position import Progress, SavedPosition
 from dsdb_cli.importing.source import Definition, Mistake, Note, Points, Skipped, Source
-from dsdb_cli.importing.writes import BatchWriter, Written
+from dsdb_cli.importing.writes import BatchWriter, Written, error_text, explained
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.pool import ClientPool
 from dsdb_cli.server.retry import retry_wait_s
 from dsdb_cli.shell.command_parser import quote_identifier
 
 WRITES_IN_FLIGHT = 4
+_RETRY_REPORT_INTERVAL_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +58,7 @@ class Copier:
         self._databases: set[str] = set()
         self._pace = Pace(options.points_per_second)
         self._share_at_start = -1.0
+        self._next_retry_report_s = 0.0
         self.progress = Progress()
         self._checkpoint = Progress()
         """The progress without the rows that the source yields again if it continues at the last position."""
@@ -81,7 +83,7 @@ class Copier:
                 wait_s = retry_wait_s(tries, None)
                 if wait_s is None:
                     raise
-                self._report.say(f"{error.message.partition(chr(10))[0]} The import goes on in a moment.")
+                self._report_retry(error)
             time.sleep(wait_s)
         self._saved.clear()
 
@@ -132,8 +134,9 @@ class Copier:
         else:
             told = define(self._client, item.statement)
             warning = check_default_policy(self._client, item.statement) if item.names_default else None
-            for remark in filter(None, (told, warning)):
-                self._take(remark)
+            for remark in (told, warning):
+                if remark is not None:
+                    self._take(remark)
 
     def _submit(self, pool: ThreadPoolExecutor, points: Points) -> None:
         valid = self._ledger.add(points) if self._ledger else points.count
@@ -147,11 +150,21 @@ class Copier:
 
     def _write(self, points: Points) -> Written:
         with self._clients.client() as client:
-            return BatchWriter(client, self._options.consistency).write(points)
+            try:
+                return BatchWriter(client, self._options.consistency, self._report_retry).write(points)
+            except RequestRefused as refusal:
+                raise explained(refusal, points) from refusal
+
+    def _report_retry(self, error: ShellError) -> None:
+        """Report why writes are repeated, at most twice a minute."""
+        if time.monotonic() >= self._next_retry_report_s:
+            self._next_retry_report_s = time.monotonic() + _RETRY_REPORT_INTERVAL_S
+            cause = error_text(error) if isinstance(error, RequestRefused) else error.message.partition("\n")[0]
+            self._report.say(f"{cause.rstrip('.')}. Retrying; press Ctrl-C to stop, and run the same command later.")
 
     def _wait_for(self, left: int) -> None:
         """Wait until at most ``left`` writes are in flight; they are counted in the order of the source."""
-        while len(self._pending) > left:
+        while len(self._pending) > left or (self._pending and _succeeded(self._pending[0].future)):
             self._pending[0].future.result()
             write = self._pending.popleft()
             self._count(write)
@@ -165,13 +178,12 @@ class Copier:
             self._report.progress(self.progress.accepted, points.read, self._share_at_start)
 
     def _count(self, write: _Write) -> None:
-        points, written = write.points, write.future.result()
+        written = write.future.result()
         self.progress.accepted += written.stored
         self.progress.rejected += written.refused
         self.progress.rejected_points += max(0, written.refused - write.malformed)
         for line in written.lines:
-            place = f"{points.file}:{points.line + line.number}" if points.line else "rejected"
-            self._report.mistake(place, line.cause, line.text.decode("utf-8", errors="replace"))
+            self._report.mistake(line.place, line.cause, line.text.decode("utf-8", errors="replace"))
         if written.refused > len(written.lines):
             self._report.mistake("rejected", written.lines[-1].cause, count=written.refused - len(written.lines))
 

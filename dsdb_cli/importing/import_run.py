@@ -137,7 +137,8 @@ class _Run:
         self._report.say(error.message if isinstance(error, ShellError) else "Interrupted.")
         self._say(f"the import is incomplete. {summary(copier.progress, None, 'written')}")
         if copier.unconfirmed and _may_have_written(error):
-            self._say(f"{counted(copier.unconfirmed, 'more row')} may be stored; the cluster did not confirm them.")
+            rows_sent = counted(copier.unconfirmed, "more row")
+            self._say(f"not counted above: {rows_sent} that the cluster did not confirm, but may have stored.")
         rows = self._saved.load().accepted
         self._say(f"run the same command to {f'resume after {rows:,} of these rows' if rows else 'start over'}.")
 

@@ -15,6 +15,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import astuple, dataclass
 from itertools import islice
 from pathlib import Path
@@ -87,7 +88,7 @@ class LineFile:
         self._options = options
         self._precision = options.precision or "ns"
         self._now = str(options.now_ns // PRECISION_NS[self._precision]).encode()
-        self._has_warned = False
+        self._has_warned = self._has_time_field = False
         self._place = _Place()
         self._found = False
         self._others: set[str] = set()
@@ -199,10 +200,23 @@ class LineFile:
         if count:
             parsed = parse_body(body, self._precision) if parsed is None else parsed
             yield from self._check_times(parsed)
+            yield from self._check_reserved_field(body)
             position, file = json.dumps(astuple(place)), str(self._path)
             yield Points(
                 database, policy, body, count, position, self._precision, share, file, first_line, parsed=parsed
             )
+
+    def _check_reserved_field(self, body: bytes) -> Iterator[Note]:
+        """Report once that a field named "time" is dropped, as InfluxDB also does without an error."""
+        if self._has_time_field or (b",time=" not in body and b" time=" not in body):
+            return
+        for line in each_line(body):
+            with suppress(LineProblem):
+                is_suspect = b"time=" in line.text and not line.text.startswith(b"#")
+                if is_suspect and "time" in dict(scan_point(line.text.decode(errors="replace")).cells):
+                    self._has_time_field = True
+                    yield Note(f'{self._path}: the field "time" is not imported, because this name is reserved.')
+                    return
 
     def _check_times(self, parsed: Sequence[Columns]) -> Iterator[Note]:
         """Warn once if the timestamps suggest that the file has a different precision."""

@@ -78,7 +78,7 @@ def with_times(body: bytes, now: bytes) -> bytes:
     parts = []
     for line in each_line(body):
         raw = body[line.start : line.end]
-        if line.text and not line.text.startswith(b"#") and not _TIMED.search(line.text):
+        if b"=" in line.text and not line.text.startswith(b"#") and not _TIMED.search(line.text):
             raw = line.text + b" " + now + b"\n"
         parts.append(raw)
     return b"".join(parts)

@@ -47,6 +47,8 @@ def _parts(points: Points, size: int) -> Iterator[Points]:
         is_point = bool(line.text) and not line.text.startswith(b"#")
         if is_point and count == size:
             yield replace(points, body=points.body[start : line.start], count=count, position="", line=first_line)
+            if points.row_numbers is not None:
+                points = replace(points, row_numbers=points.row_numbers[size:])
             first_line, start, count, newlines = first_line + newlines if points.line else 0, line.start, 0, 0
         count += is_point
         newlines += line.newlines

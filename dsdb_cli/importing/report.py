@@ -65,8 +65,8 @@ class Report:
         self._unnamed.clear()
         if self._has_type_conflict:
             self.say(
-                "A field has one type in each shard group. Import the rejected points into another measurement, or, "
-                "for a table, select the stored type with -types, as in -types level=float."
+                "A field has one type in each shard group. If the stored field is a float, import a table with -types, "
+                "as in -types level=float. Otherwise, import the rejected points into another measurement."
             )
 
 

@@ -9,6 +9,7 @@ from typing import Protocol, runtime_checkable
 
 from dsdb_cli.errors import ShellError
 from dsdb_cli.importing.lines import parse_body
+from dsdbd.model.columns import Int64s
 from dsdbd.model.columns import Points as Columns
 from dsdbd.model.field_type import FieldType
 
@@ -36,7 +37,8 @@ class Points:
     body begins, if each line of the body is one of the file; else ``line`` is 0. ``ordered``: a later batch may hold
     the same series and time again, and has to win; without it several batches are written at the same time.
     ``read_again``: the points of this batch and earlier ones that are read once more behind ``position``.
-    ``parsed`` is the body as columns, if the source already has them.
+    ``parsed`` is the body as columns, if the source already has them. A table has ``row_numbers`` instead of ``line``:
+    the line or row of each point, which follows ``file`` in a message.
     """
 
     database: str
@@ -51,6 +53,13 @@ class Points:
     ordered: bool = True
     read_again: int = 0
     parsed: Sequence[Columns] | None = field(default=None, compare=False, repr=False)
+    row_numbers: Int64s | None = field(default=None, compare=False, repr=False)
+
+    def place(self, newlines: int, index: int) -> str:
+        """Return the location of a point, given the number of newlines and of points before it in the body."""
+        if self.row_numbers is not None:
+            return f"{self.file}{self.row_numbers[index]}"
+        return f"{self.file}:{self.line + newlines}" if self.line else "rejected"
 
     def columns(self) -> Sequence[Columns]:
         """Return the valid lines of the body as columns."""

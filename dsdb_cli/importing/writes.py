@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from dsdb_cli.errors import RequestRefused
+from dsdb_cli.errors import RequestRefused, ShellError
 from dsdb_cli.importing.lines import Line, each_line
 from dsdb_cli.importing.source import Points
 from dsdb_cli.server.client import Client
@@ -21,9 +22,10 @@ _TOO_LARGE = 413
 
 @dataclass(frozen=True, slots=True)
 class RefusedLine:
-    """A line of a body that is not stored: its number in the body, from 0, its text, and the cause."""
+    """A line of a body that is not stored: its number in the body, from 0, its location, its text and the cause."""
 
     number: int
+    place: str
     text: bytes
     cause: str
 
@@ -40,8 +42,11 @@ class Written:
 class BatchWriter:
     """Writes batches to one server."""
 
-    def __init__(self, client: Client, consistency: str) -> None:
+    def __init__(
+        self, client: Client, consistency: str, on_retry: Callable[[ShellError], object] = lambda _: None
+    ) -> None:
         self._client = client
+        self._on_retry = on_retry
         self._consistency = consistency
 
     def write(self, points: Points) -> Written:
@@ -55,21 +60,24 @@ class BatchWriter:
             if not _is_about_lines(refusal):
                 raise
             written = Written()
-            lines, number = [], 0
+            lines: list[tuple[int, int, Line]] = []
+            number = 0
             for line in each_line(points.body):
                 if line.text and not line.text.startswith(b"#"):
-                    lines.append((number, line))
+                    lines.append((number, len(lines), line))
                 number += line.newlines
             self._find(points, lines, refusal, written)
             return written
         return Written(points.count)
 
-    def _find(self, points: Points, lines: list[tuple[int, Line]], refusal: RequestRefused, written: Written) -> None:
+    def _find(
+        self, points: Points, lines: list[tuple[int, int, Line]], refusal: RequestRefused, written: Written
+    ) -> None:
         """Halve refused lines until the bad ones are alone."""
         if len(lines) == 1:
-            number, line = lines[0]
+            number, index, line = lines[0]
             written.refused += 1
-            written.lines.append(RefusedLine(number, line.text, cause_of(refusal)))
+            written.lines.append(RefusedLine(number, points.place(number, index), line.text, cause_of(refusal)))
             return
         if len(written.lines) >= MAX_NAMED and refusal.status != _TOO_LARGE:
             refused = min(len(lines), _refused_count(error_text(refusal)))
@@ -79,7 +87,7 @@ class BatchWriter:
         middle = len(lines) // 2
         for half in (lines[:middle], lines[middle:]):
             try:
-                self._send(points, b"".join(points.body[line.start : line.end] for _, line in half))
+                self._send(points, b"".join(points.body[line.start : line.end] for *_, line in half))
                 written.stored += len(half)
             except RequestRefused as again:
                 if not _is_about_lines(again):
@@ -94,7 +102,8 @@ class BatchWriter:
                 retention_policy=points.retention_policy,
                 precision="n" if points.precision == "ns" else points.precision,
                 consistency=self._consistency,
-            )
+            ),
+            self._on_retry,
         )
 
 
@@ -104,6 +113,22 @@ def error_text(refusal: RequestRefused) -> str:
         return str(json.loads(refusal.message)["error"])
     except (ValueError, KeyError, TypeError):
         return refusal.message.strip() or f"HTTP status {refusal.status}"
+
+
+def explained(refusal: RequestRefused, points: Points) -> RequestRefused:
+    """Return an error that names the target of a rejected write and the remedy."""
+    text = error_text(refusal).rstrip(".")
+    if refusal.status == 401:
+        remedy = "Log in with -username and -password."
+    elif refusal.status == 403:
+        remedy = "Use a user who has the WRITE privilege on this database."
+    elif text.startswith("database not found"):
+        remedy = "Only an administrator can create it, with CREATE DATABASE."
+    elif text.startswith("retention policy not found"):
+        remedy = "Create it with CREATE RETENTION POLICY, or correct -policy."
+    else:
+        remedy = "Check the cluster with dsdb status."
+    return RequestRefused(refusal.status, f"Cannot write to the database {points.database}: {text}. {remedy}")
 
 
 def cause_of(refusal: RequestRefused) -> str:

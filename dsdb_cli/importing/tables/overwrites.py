@@ -15,7 +15,7 @@ import pyarrow as pa
 from dsdb_cli.importing.reconciling.key_file import KeyFile, distinct
 from dsdb_cli.importing.reconciling.point_keys import Keys, hashes
 from dsdb_cli.importing.source import SourceError
-from dsdb_cli.importing.tables.arrays import to_numpy
+from dsdb_cli.importing.tables.arrays import matches, to_numpy
 from dsdb_cli.importing.tables.names import flag_value
 from dsdb_cli.importing.tables.rows import Rows, Table
 from dsdbd.model.timestamps import format_rfc3339nano
@@ -139,6 +139,8 @@ def _message(table: Table, groups: _Groups) -> str:
     same = "the same time and tags" if table.tags else "the same time"
     tags = _separating_tags(table, groups)
     remedies = [f"Use -tags {flag_value([*table.tags, *tags])} to store them as separate series."] if tags else []
+    if timed := next((tag for tag in tags if _has_times(groups, tag)), ""):
+        remedies = [f"Column {timed} separates them and contains times: select it, or add it to the date, with -time."]
     if not table.zone and all(_is_near_clock_change(group) for group in groups):
         remedies.append("If the clocks went back at this time, specify the time zone, as in -timezone Europe/Berlin.")
     remedy = " ".join(remedies) or "No column separates them. If the time has more columns, list them with -time."
@@ -147,6 +149,11 @@ def _message(table: Table, groups: _Groups) -> str:
         f"different value for {field}, so one would overwrite the other. Nothing was written. {remedy} "
         "To keep only the last value for each time, use -keep-last."
     )
+
+
+def _has_times(groups: _Groups, field: str) -> bool:
+    cells = pa.array([row.values[field] for row in groups[0] if isinstance(row.values.get(field), str)], pa.string())
+    return len(cells) > 0 and bool(matches(cells, r"\d:\d\d").all())
 
 
 def _is_near_clock_change(group: Sequence[_Row]) -> bool:
@@ -163,11 +170,12 @@ def _separating_tags(table: Table, groups: _Groups) -> list[str]:
         for name, value in row.values.items():
             values[name].add(value)
     # An identifier repeats from one time to the next, whereas a measured value usually does not.
-    most = max(len(rows) // 4, max(map(len, groups)) if len(groups) > 1 else 0)
+    largest = max(map(len, groups))
+    most = max(len(rows) // 4, largest if len(groups) > 1 else 0)
     tiers: list[list[str]] = [[], [], [], []]
     for name, own in sorted(values.items(), key=lambda item: len(item[1])):
         kind = type(next(iter(own)))
-        repeats = len(own) <= most or bool(_IDENTIFIER.search(name))
+        repeats = len(own) <= (min(most, 2 * largest) if kind is float else most) or bool(_IDENTIFIER.search(name))
         if len(own) > 1 and table.can_be_tag(name) and (kind is str or repeats):
             tiers[3 if not repeats else 0 if kind is str else 2 if kind is float else 1].append(name)
     candidates: list[str] = []

@@ -26,6 +26,9 @@ from dsdb_cli.importing.tables.rows import Rows, Table
 from dsdb_cli.importing.tables.times.zones import LocalTimes
 from dsdb_cli.output.table_points import lines_of, tag_text
 
+_WEEK_NS = 7 * 86_400 * 10**9
+_MANY_WEEKS = 500
+
 
 class TableSource:
     """The source for any table. A position is the number of batches of rows that have been read."""
@@ -36,6 +39,7 @@ class TableSource:
         self._open_table = open_table
         self._checked: tuple[Table, LocalTimes] | None = None
         self._warnings: dict[str, str] = {}
+        self._weeks: set[int] = set()
         self._has_duplicates = False
 
     def read(self, after: str = "") -> Iterator[Item]:
@@ -83,6 +87,13 @@ class TableSource:
         if "time" not in self._warnings and (found := implausible_time(rows.times, self._options.now_ns)):
             place = f"{rows.prefix}{rows.numbers[(rows.times == found[0]).argmax()]}"
             self._warnings["time"] = f"{found[1]} ({place}). If it is misread, use -precision, -time or -time-format."
+        if len(self._weeks) <= _MANY_WEEKS:
+            self._weeks.update(pc.unique(pa.array(rows.times // _WEEK_NS)).to_pylist())
+        if len(self._weeks) > _MANY_WEEKS:
+            self._warnings["shards"] = (
+                f"the rows fall in more than {_MANY_WEEKS} weeks, and by default each week is a shard group. For "
+                "faster imports and queries, create the database first: CREATE DATABASE name WITH SHARD DURATION 520w."
+            )
         for key, values in rows.tags.items():
             for value in pc.unique(values).cast(pa.string()).drop_null().to_pylist():
                 if tag_text(value) != value:
@@ -117,4 +128,6 @@ class TableSource:
                 read=rows.share,
                 ordered=self._has_duplicates,
                 parsed=[points],
+                file=rows.prefix,
+                row_numbers=filled.numbers,
             )

@@ -28,6 +28,9 @@ def _pairs(text: str) -> list[tuple[str, str]]:
         elif letter == ",":
             if key:
                 pairs.append((key, part))
+            elif pairs:
+                # The influx shell does not escape commas in values.
+                pairs[-1] = pairs[-1][0], f"{pairs[-1][1]},{part}"
             key, part = "", ""
         else:
             part += letter

@@ -204,7 +204,9 @@ class _Body:
     def fits(self, row: _Row) -> bool:
         """Return whether a row looks like a data row."""
         cells = row.cells
-        return len(cells) > max(1, self.key) and bool(self.pattern.match(cells[self.key])) and cells[0][:1] != "#"
+        # The first cell of a data row can start with #, as a colour or the name of a channel does.
+        is_comment = cells[0].startswith("#") and (self.pattern is not _TIME or len(cells) < self.width)
+        return len(cells) > max(1, self.key) and bool(self.pattern.match(cells[self.key])) and not is_comment
 
     def rate(self, layout: Layout) -> tuple[float, ...]:
         """Rate a delimiter. A wrong one can split the rows evenly, as a decimal comma does, but rarely the header."""
@@ -254,7 +256,7 @@ class _Body:
             values = [cell for cell in row.cells if is_value(cell)]
             # A unit can be the number 1, but most cells of a data row are values.
             has_values = bool(values) and (set(values) != {"1"} or 2 * len(values) >= self.width)
-            if not row.cells[0].startswith("#") and (self.fits(row) or has_values):
+            if self.fits(row) or (has_values and not row.cells[0].startswith("#")):
                 return
             yield row
 

@@ -46,7 +46,7 @@ class Block:
         columns: One array of trimmed strings for each name.
         lines: The line on which each row starts.
         short_rows: How many of the rows had fewer cells than the header.
-        long_lines: The lines of further rows, which are omitted because they have more values than the header.
+        unmatched_lines: The lines of further rows, which are omitted because their cells do not match the header.
         share: The part of the file that has been read.
 
     """
@@ -56,7 +56,7 @@ class Block:
     columns: list[Any]
     lines: Int64s
     short_rows: int
-    long_lines: Int64s
+    unmatched_lines: Int64s
     share: float
 
 
@@ -264,10 +264,12 @@ class _Scan:
 
     def _block(self, names: tuple[str, ...], rows: list[tuple[int, list[str]]]) -> Block:
         width, short_rows = len(names), 0
-        kept, lines, long_lines = [], [], []
+        kept, lines, unmatched_lines = [], [], []
         for line, cells in rows:
-            if len(cells) > width and any(map(str.strip, cells[width:])):
-                long_lines.append(line)
+            # Between whitespace, an empty cell is invisible, so a short row does not show which cell it lacks.
+            is_unclear = self._delimiter == " " and len(cells) < width and is_value(cells[0])
+            if is_unclear or (len(cells) > width and any(map(str.strip, cells[width:]))):
+                unmatched_lines.append(line)
                 continue
             if len(cells) != width:
                 short_rows += len(cells) < width
@@ -276,7 +278,7 @@ class _Scan:
             lines.append(line)
         strings = zip(*kept, strict=True) if kept else [()] * width
         columns = [pc.utf8_trim_whitespace(pa.array(cells, pa.string())) for cells in strings]
-        numbers = np.array(lines, np.int64), np.array(long_lines, np.int64)
+        numbers = np.array(lines, np.int64), np.array(unmatched_lines, np.int64)
         return Block(names, self._header_lines[names], columns, numbers[0], short_rows, numbers[1], self._share)
 
 

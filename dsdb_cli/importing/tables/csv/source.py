@@ -56,8 +56,9 @@ class CsvTable:
         self._reader = CsvReader(path, options.table)
         self._plans: dict[tuple[str, ...], HeaderPlan] = {}
         self._times: dict[tuple[str, ...], TimeStrings] = {}
+        self._mismatch = "more or fewer cells than" if self._reader.layout.delimiter == " " else "more cells than"
         self._fields = Fields(path, options.table)
-        self._rows = self._short_rows = self._long_rows = self._first_long_line = 0
+        self._rows = self._short_rows = self._unmatched_rows = self._first_unmatched_line = 0
         for block in self._reader.blocks():
             self._examine(block)
         self._check()
@@ -71,8 +72,8 @@ class CsvTable:
     def _examine(self, block: Block) -> None:
         self._rows += len(block.lines)
         self._short_rows += block.short_rows
-        self._long_rows += len(block.long_lines)
-        self._first_long_line = self._first_long_line or int(block.long_lines[:1].sum())
+        self._unmatched_rows += len(block.unmatched_lines)
+        self._first_unmatched_line = self._first_unmatched_line or int(block.unmatched_lines[:1].sum())
         if not len(block.lines):
             return
         if block.names not in self._plans:
@@ -96,9 +97,10 @@ class CsvTable:
 
     def _check(self) -> None:
         """Raise SourceError if the layout or the times are in doubt, or if a flag names an unknown column."""
-        if self._long_rows > self._rows:
+        if self._unmatched_rows > self._rows:
             raise SourceError(
-                f"{self._path}:{self._first_long_line}: most rows have more cells than the header. A number with a "
+                f"{self._path}:{self._first_unmatched_line}: most rows have {self._mismatch} the header. "
+                "A number with a "
                 "decimal comma needs quotes or a different delimiter. If the header or the delimiter was misdetected, "
                 "use -header or -delimiter. To replace the header, list all columns, as in -header 'time,a,b'."
             )
@@ -156,7 +158,7 @@ class CsvTable:
         """Yield the rows that have a valid time, and reject the other rows."""
         prefix = f"{self._path}:"
         for block in self._reader.blocks():
-            yield from rejected_rows(prefix, block.long_lines, "the row has more cells than the header")
+            yield from rejected_rows(prefix, block.unmatched_lines, f"the row has {self._mismatch} the header")
             if not len(block.lines):
                 continue
             plan, columns, lines = self._plans[block.names], block.columns, block.lines

@@ -29,6 +29,11 @@ _MAGNITUDES = {
     "T": 1e12,
     "Tri": 1e12,
 }
+_SECONDS = {
+    "ns": 1e-9, "μs": 1e-6, "ms": 1e-3, "s": 1.0, "sec": 1.0, "min": 60.0, "mins": 60.0, "h": 3_600.0, "hour": 3_600.0,
+    "hours": 3_600.0, "day": 86_400.0, "days": 86_400.0,
+}  # fmt: skip
+_TEMPERATURE_NAME = re.compile(r"temp|kelvin", re.IGNORECASE)
 _COUNT_NAME = re.compile(r"vol(?!t)|cap\b|umsatz", re.IGNORECASE)
 
 
@@ -40,14 +45,19 @@ def is_unit(text: str) -> bool:
 def unit_factors(units: Collection[str], column: str) -> tuple[dict[str, float], str] | None:
     """Return the factor for each unit in a column and a description, or None if the units are incompatible.
 
-    An empty string stands for numbers without a unit.
+    An empty string stands for numbers without a unit; ``units`` contains it only if one of them is not zero.
     """
     named = sorted(set(units) - {""})
-    is_count = len(units) > 1 or _COUNT_NAME.search(column)
-    if is_count and all(unit in _MAGNITUDES for unit in named):
-        return {unit: _MAGNITUDES[unit] for unit in units}, f"with {', '.join(named)} multiplied out"
+    is_temperature = named == ["K"] and _TEMPERATURE_NAME.search(column)
+    if all(unit in _MAGNITUDES for unit in named) and not is_temperature:
+        if len(units) > 1 or _COUNT_NAME.search(column) or named[0] not in ("K", "B", "T"):
+            return {"": 1.0} | {unit: _MAGNITUDES[unit] for unit in named}, f"with {', '.join(named)} multiplied out"
+        if named == ["K"]:
+            return None  # It may mean kelvin or thousands.
+    if len(named) > 1 and all(unit in _SECONDS for unit in named):
+        return {"": 1.0} | {unit: _SECONDS[unit] for unit in named}, f"converted from {', '.join(named)} to s"
     if len(named) == 1:
-        return dict.fromkeys(units, 1.0), f'without the unit "{named[0]}"'
+        return dict.fromkeys(["", *named], 1.0), f'without the unit "{named[0]}"'
     parts = [found for unit in named if (found := _PREFIXED.fullmatch(unit))]
     if len(parts) < len(named) or len({found[2] for found in parts}) > 1:
         return None

@@ -103,11 +103,14 @@ class ColumnValues:
         self._counts["only ,"] += int(counts[is_comma & ~is_point].sum())
         if numbers.units is None:
             self._units[""] += int(counts.sum())
+            if "bare" not in self._examples:
+                self._note("bare", cells, matches(digits, "[1-9]"))
         else:
             for unit in pc.unique(numbers.units.filter(pa.array(is_number))).to_pylist():
                 has_unit = is_number & to_numpy(pc.equal(numbers.units, unit))
                 self._units[unit] += int(counts[has_unit].sum())
                 self._note(f"unit {unit}", cells, has_unit)
+            self._note("bare", cells, matches(digits, "[1-9]") & to_numpy(pc.equal(numbers.units, "")))
             self._note("bracketed", cells, is_number & numbers.is_bracketed)
             self._note("word", cells, ~is_number)
             self._note("padded", cells, matches(cells, r"^[+-]?0[0-9]+$"))
@@ -161,7 +164,7 @@ class ColumnValues:
         values, examples = self._counts["values"], self._examples
         units = +self._units
         with_unit = sum(units.values()) - units[""]
-        found = unit_factors(units, self._name) if with_unit else None
+        found = unit_factors(set(units) - (set() if "bare" in examples else {""}), self._name) if with_unit else None
         if with_unit and found is None and self._wanted:
             found = dict.fromkeys(units, 1.0), "without the units"
         if found is not None and (with_unit >= units[""] or len(set(found[0].values())) > 1 or self._wanted):

@@ -168,6 +168,8 @@ class ParquetColumns:
         yield f"  {' + '.join(self._time_names)}: time{form}{zone}"
         for name, key in (self.tags | self.fields).items():
             parts = ["tag" if name in self.tags else self._kind(name)]
+            if pa.types.is_duration(self._types[name]):
+                parts.append(f"a number of {self._types[name].unit}")
             if self._findings[name, "not UTF-8"]:
                 parts.append("in hexadecimal because it is not UTF-8")
             if self._findings[name, "too large"] and parts[0] == "float":

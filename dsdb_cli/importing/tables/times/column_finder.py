@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb_cli.importing.tables.arrays import integers, matches, to_ascii
+from dsdb_cli.importing.tables.options import TableOptions
 from dsdb_cli.importing.tables.times import patterns
 from dsdb_cli.importing.tables.times.column_names import (
     CLOCK_WORD,
@@ -20,11 +22,15 @@ from dsdb_cli.importing.tables.times.column_names import (
 )
 from dsdb_cli.importing.tables.times.columns import MIDNIGHT, TimeColumns
 from dsdb_cli.importing.tables.times.epochs import NUMBER
+from dsdb_cli.importing.tables.times.strings import TimeStrings
+from dsdbd.model.columns import Int64s
 
 _PART_RANGES = {
     "year": (0, 2261), "month": (1, 12), "day": (1, 31), "day_of_year": (1, 366), "hour": (0, 24), "minute": (0, 59),
     "second": (0, 60), "quarter": (1, 4),
 }  # fmt: skip
+_DATE_ROLES = ("year", "month", "day", "day_of_year", "quarter")
+_DAY_NS = 86_400 * 10**9
 _HAS_CLOCK = r"\d:\d|^\d{10}|\d[T _]\d{4}|[-/.]\d+[T ]\d"
 _SMALL_INTEGER = r"^\d{1,4}(?:\.0+)?$"
 _HAS_ZONE = rf"^\d+(?:\.\d+)?$|\d:\d\d.*(?:{patterns.ZONE})$"
@@ -39,6 +45,7 @@ class TimeColumnFinder:
         self._words = [name_word(name) for name in names]
         self._unnamed = unnamed
         self._sample = [to_ascii(cells.filter(pc.not_equal(cells, ""))) for cells in sample]
+        self._columns = sample
         self._rows = len(sample[0])
 
     def given(self, positions: Sequence[int], *, has_format: bool) -> TimeColumns:
@@ -59,6 +66,8 @@ class TimeColumnFinder:
         for position in [position for position in positions if position not in dict(parts)]:
             if self._share(position, f"^(?:{patterns.ZONE})$") > 0.5:
                 parts.append((position, "zone"))
+            elif role := self._detail_role(position):
+                parts.append((position, role))
             elif parts[-1][1] in ("hour", "minute"):
                 parts.append((position, next(following)))
             else:
@@ -81,8 +90,38 @@ class TimeColumnFinder:
                 return TimeColumns(((named[0], "date"),)) if named else None
             parts = [(date, "date")]
         if parts[-1][1] in ("day", "day_of_year") or (parts[-1][1] == "date" and self._is_date_only(parts[0][0])):
-            parts += self._clock_parts(dict(parts))
+            clock = self._clock_parts(dict(parts))
+            parts = parts + clock if clock else self._finer_column(parts) or parts
+        parts += self._clock_details(parts)
         return TimeColumns((*parts, *self._zone_part(parts)))
+
+    def _finer_column(self, parts: list[tuple[int, str]]) -> list[tuple[int, str]]:
+        """Return a column that has the same dates as ``parts`` and also a time of day, as a list of one or none."""
+        dates = TimeColumns(tuple(parts)).cells(self._columns)
+        repeats, named = len(pc.unique(dates)) < len(dates), named_time_columns(self._names)
+        for position, name in enumerate(self._names):
+            is_candidate = position not in dict(parts) and (position in named or (repeats and is_time_name(name)))
+            if is_candidate and self._has_times(position) and not self._is_date_only(position):
+                days, moments = _times(dates), _times(self._columns[position])
+                if (np.abs(moments - days - _DAY_NS // 2) < _DAY_NS).mean() > 0.9:
+                    return [(position, "date")]
+        return []
+
+    def _clock_details(self, parts: list[tuple[int, str]]) -> list[tuple[int, str]]:
+        """Return the columns that directly follow a time of day and have its milliseconds, or AM and PM."""
+        found: list[tuple[int, str]] = []
+        start = parts[-1][0] + 1
+        for position in range(start, len(self._names)) if parts[-1][1] not in _DATE_ROLES else ():
+            if not (role := self._detail_role(position)):
+                break
+            found.append((position, role))
+        return found
+
+    def _detail_role(self, position: int) -> str:
+        if self._share(position, r"^[AaPp]\.?[Mm]\.?$") > 0.9:
+            return "half"
+        is_named = self._words[position] in ("millis", "millisecond", "milliseconds", "msec")
+        return "millisecond" if is_named and self._share(position, r"^\d{1,3}$") > 0.9 else ""
 
     def _share(self, position: int, pattern: str) -> float:
         cells = self._sample[position]
@@ -184,7 +223,7 @@ class TimeColumnFinder:
     def _zone_part(self, parts: list[tuple[int, str]]) -> list[tuple[int, str]]:
         if parts[-1][1] == "date" and (self._is_date_only(parts[0][0]) or self._share(parts[0][0], _HAS_ZONE) > 0):
             return []
-        if parts[-1][1] in ("year", "month", "day", "day_of_year", "quarter"):
+        if parts[-1][1] in _DATE_ROLES:
             return []
         found = [
             (position, "zone")
@@ -192,3 +231,9 @@ class TimeColumnFinder:
             if word in ZONE_NAMES and self._share(position, _ZONE_CELL) > 0.9 and position not in dict(parts)
         ]
         return found[:1]
+
+
+def _times(cells: Any) -> Int64s:
+    strings = TimeStrings(TableOptions())
+    strings.add(cells)
+    return strings.convert(cells).time_ns

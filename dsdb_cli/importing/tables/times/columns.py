@@ -14,8 +14,16 @@ from dsdb_cli.importing.tables.times.column_names import (
 )
 
 MIDNIGHT = r"[T ]0?0:00(?::00(?:\.0+)?)?$"
-_DIGITS = {"hhmm": 4, "hhmmss": 6, "day_of_year": 3, "hour": 2, "minute": 2, "second": 2}
-_SEPARATORS = {"month": "-", "day": "-", "day_of_year": "-", "quarter": "Q", "minute": ":", "second": ":"}
+_DIGITS = {"hhmm": 4, "hhmmss": 6, "day_of_year": 3, "hour": 2, "minute": 2, "second": 2, "millisecond": 3}
+_SEPARATORS = {
+    "month": "-",
+    "day": "-",
+    "day_of_year": "-",
+    "quarter": "Q",
+    "minute": ":",
+    "second": ":",
+    "millisecond": ".",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,7 +31,8 @@ class TimeColumns:
     """The columns that are joined into one string per row: each column's position and its role.
 
     The roles are ``date`` (with or without a time of day), ``clock``, ``hhmm`` and ``hhmmss`` (a time of day as a
-    number), ``zone``, the keys of ``PART_NAMES``, and ``text`` for a column that -time-format describes.
+    number), ``millisecond``, ``half`` (AM or PM), ``zone``, the keys of ``PART_NAMES``,
+    and ``text`` for a column that -time-format describes.
     """
 
     parts: tuple[tuple[int, str], ...]
@@ -46,7 +55,7 @@ class TimeColumns:
             if role == "year":
                 cells = pc.replace_substring_regex(cells, r"^([5-9]\d)$", r"19\1")
                 cells = pc.replace_substring_regex(cells, r"^(\d\d)$", r"20\1")
-            elif role == "date" and roles - {"date", "zone"}:
+            elif role == "date" and roles - {"date", "zone", "half", "millisecond"}:
                 cells = pc.replace_substring_regex(cells, MIDNIGHT, "")
             elif role == "clock":
                 cells = pc.replace_substring_regex(cells, r"^(\d+:\d+(?::\d+)?)(?: +[-–] +\d.*|–\d.*)$", r"\1")

@@ -41,6 +41,8 @@ class TimeStrings:
         self._counts: Counter[str] = Counter()
         self._examples: dict[str, str] = {}
         self._ends: set[int] = set()
+        self._prefixes: set[float] = set()
+        self._dates: set[tuple[int, int, int]] = set()
 
     def add(self, cells: Any) -> None:
         """Examine a block of the column."""
@@ -79,6 +81,7 @@ class TimeStrings:
         self._magnitudes.add(numbers)
         if self._unit:
             return
+        self._prefixes.update(np.unique(numbers[(numbers >= 10**5) & (numbers < 10**6)] // 100).tolist())
         self._counts["years"] += int(matches(cells, patterns.YEAR_OR_MONTH).sum())
         for name, pattern in (("compact", patterns.COMPACT), ("short year", patterns.COMPACT_WITH_SHORT_YEAR)):
             own = cells.filter(pa.array(matches(cells, pattern) & _has_date_length(cells)))
@@ -121,6 +124,7 @@ class TimeStrings:
         self._counts["first changes"] += int(np.count_nonzero(np.diff(a)))
         self._counts["last changes"] += int(np.count_nonzero(np.diff(c)))
         if "day-first" not in self._examples and "month-first" not in self._examples:
+            self._dates.update(zip(a.tolist(), b.tolist(), c.tolist(), strict=True) if len(self._dates) < 10**4 else ())
             self._add_midnights(cells, np.flatnonzero((np.diff(a) != 0) | (np.diff(b) != 0)))
 
     def _add_midnights(self, cells: Any, changes: Int64s) -> None:
@@ -132,7 +136,11 @@ class TimeStrings:
             self._counts[f"midnights {order}"] += int((np.abs(after - before) <= _MAX_STEP_NS).sum())
 
     def _continuous_order(self) -> str:
-        """Return the only order in which the rows continue across midnight, as 1/5 23:45 and 1/6 00:00 do."""
+        """Return the only order in which the rows have no long gaps, as in 1/5 23:45 and 1/6 00:00."""
+        first, second, years = ({date[index] for date in self._dates} for index in range(3))
+        if len(years) > 1 and sorted((len(first), len(second))) == [1, 12]:
+            # One row per month is far more likely than twelve days in each year.
+            return "month-first" if len(first) == 12 else "day-first"
         orders = [order for order in ("day-first", "month-first") if self._counts[f"midnights {order}"]]
         is_usual = len(orders) == 1 and 2 * self._counts[f"midnights {orders[0]}"] > self._counts["date changes"]
         return orders[0] if is_usual else ""
@@ -158,6 +166,12 @@ class TimeStrings:
                 f'starts with "{examples["first"]}", which is not a recognized date. Select the column or columns '
                 "with -time, or specify the format, as in -time-format '%d.%m.%Y %H:%M'"
             )
+        if (
+            self._number_format() == patterns.YEAR_OR_MONTH
+            and len(self._prefixes) == 1
+            and 2001 <= min(self._prefixes) <= 2012
+        ):
+            return f'has numbers such as "{examples["first"]}". Use -time-format %Y%m or -time-format %y%m%d'
         if "unknown zone" in examples and not self._options.zone:
             return f"has the ambiguous time zone {examples['unknown zone']}. Specify it, as in -timezone Europe/London"
         if numbers > self._counts["dates"] and not self._unit and not self._is_influx and not self._number_format():

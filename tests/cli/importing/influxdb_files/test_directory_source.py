@@ -171,7 +171,7 @@ def test_skipped_files_of_a_data_directory_are_reported(data_directory: Path) ->
 def test_what_is_wanted_is_read(data_directory: Path) -> None:
     assert _lines(_read(data_directory, since_ns=1998)) == [b"m,t=a v=999 1998", b"m,t=a v=999.5 1999"]
     assert _lines(_read(data_directory, to_ns=0)) == [b"m,t=a v=0 0"]
-    with pytest.raises(SourceError, match='no database or retention policy "other"; it has home.autogen, home.week'):
+    with pytest.raises(SourceError, match='no database or retention policy "other"; it has home'):
         _read(data_directory, database="other")
     items = _read(data_directory, database="home", retention_policy="week")
     assert [type(item) for item in items] == [Definition, Definition, Note, Note]

@@ -156,3 +156,21 @@ def test_a_dry_run_finds_invalid_lines_and_writes_nothing(cluster, run):
     status, lines = run("p.txt", f"m v=1 {START}\nm v=warm {START}\n", "untouched", "-dry-run", "-precision", "s")
     assert (status, lines[0]) == (1, f"p.txt:2: invalid boolean: m v=warm {START}")
     assert ["untouched"] not in cluster.rows("SHOW DATABASES")
+
+
+@pytest.mark.parametrize("flags", [(), ("-pps", "2")])
+def test_a_row_that_the_cluster_rejects_is_reported_with_its_line(run, flags):
+    run("c.csv", "time,v\n2026-01-01,1\n", "lines")
+    _, lines = run("c.csv", 'time,v,s\n2026-01-01,,"a\nb"\n2026-01-02,,c\n\n2026-01-02 12:00,1.5,d\n', "lines", *flags)
+    assert [line.split(": ")[0] for line in lines if "field type conflict" in line] == ["c.csv:6"]
+
+
+def test_a_rejected_write_names_the_remedy(run):
+    status, lines = run("c.csv", "time,v\n2026-01-01,1\n", "lines", "-policy", "absent")
+    assert status == 1
+    assert lines[-1].startswith("Cannot write to the database lines: retention policy not found: absent. Create it")
+
+
+def test_a_field_named_time_is_reported(run):
+    _, lines = run("p.txt", f"m time=1,v=5 {START}\n", "lines", "-precision", "s")
+    assert 'the field "time" is not imported' in lines[0]

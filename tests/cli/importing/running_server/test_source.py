@@ -91,7 +91,9 @@ def test_an_import_goes_on_where_it_broke_off(influxd: Influxd, database: str, m
         again = [item for item in rest if isinstance(item, Points)]
         lines = {line for batch in [*confirmed, *again] for line in batch.body.decode().splitlines()}
         assert sorted(lines) == whole
-        assert sum(batch.count for batch in again) == 400 - sum(one.count for one in confirmed) + confirmed[-1].read_again
+        assert (
+            sum(batch.count for batch in again) == 400 - sum(one.count for one in confirmed) + confirmed[-1].read_again
+        )
 
 
 @pytest.fixture
@@ -146,8 +148,9 @@ def test_a_whole_server(own_influxd: Influxd, dsdb: Any, cluster: Daemon) -> Non
     assert (again.returncode, "is the cluster itself" in again.stderr) == (2, True)
 
 
+@pytest.mark.parametrize("stop", [signal.SIGINT, signal.SIGTERM])
 def test_an_interrupted_import_goes_on(
-    influxd: Influxd, database: str, shell_environment: dict[str, str], cluster: Daemon
+    influxd: Influxd, database: str, shell_environment: dict[str, str], cluster: Daemon, stop: signal.Signals
 ) -> None:
     influxd.write(database, "\n".join(f"m,n={n % 9} v={n} {START_S * 10**9 + n}" for n in range(5000)))
     address = f"http://{influxd.address}"
@@ -161,7 +164,7 @@ def test_an_interrupted_import_goes_on(
         preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),
     )
     wait_until(lambda: cluster.query(f"SHOW MEASUREMENTS ON {database}")["results"][0].get("series"), "first points")
-    slow.send_signal(signal.SIGINT)
+    slow.send_signal(stop)
     said = slow.communicate(timeout=30)[1]
     assert slow.returncode == 130
     assert f"Interrupted.\n{address}: " in said and "run the same command to " in said
@@ -211,7 +214,7 @@ def test_a_connection_that_breaks(influxd: Influxd, database: str, dsdb: Any, cl
         proxy.shutdown()
     assert proxy.cuts == 0
     assert done.returncode == 0, done.stderr
-    assert "broke in the middle of an answer" in done.stderr and "The import goes on in a moment." in done.stderr
+    assert "broke in the middle of an answer" in done.stderr and "Retrying." in done.stderr
     assert "50,000 points written, 0 rejected." in done.stderr
     assert re.search(rf"{database}\.autogen\.m +50,000 +50,000 ", done.stdout)
 

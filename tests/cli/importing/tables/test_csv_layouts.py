@@ -146,7 +146,24 @@ def test_arrow_and_python_parse_the_same_rows(tmp_path, monkeypatch, seed):
             for block in blocks
             for row in zip(block.lines.tolist(), *(column.to_pylist() for column in block.columns), strict=True)
         ]
-        return found, [line for block in blocks for line in block.long_lines.tolist()]
+        return found, [line for block in blocks for line in block.unmatched_lines.tolist()]
 
     assert rows(True) == rows(False)
     assert len(rows(True)[0]) > 550
+
+
+@pytest.mark.parametrize("second", ["#b", "b"])
+def test_a_data_row_can_start_with_a_comment_sign(tmp_path, second):
+    text = f"channel,time,v\n#a,2026-03-01,1\n# a comment\n{second},2026-03-02,2\n"
+    assert [line.split(",")[0] for line in read_text(tmp_path, text)[0]] == ['t channel="#a"', f't channel="{second}"']
+
+
+def test_a_blank_cell_between_whitespace_does_not_shift_values(tmp_path):
+    text = "date        a    b\n2026-03-01  1.5  2.5\n2026-03-02       3.5\n2026-03-03  4.5  5.5\n"
+    lines, mistakes, _ = read_text(tmp_path, text)
+    assert (len(lines), mistakes) == (2, ["3: the row has more or fewer cells than the header"])
+
+
+def test_the_influx_shell_does_not_escape_commas_in_tags(tmp_path):
+    text = 'name,tags,time,v\ncpu,"host=a,b,r=x=y",1767225600000000000,1\n'
+    assert read_text(tmp_path, text)[0] == [r"cpu,host=a\,b,r=x\=y v=1i 2026-01-01T00:00:00Z"]

@@ -82,6 +82,10 @@ def test_a_time_in_several_columns(tmp_path, header, form):
         ("Date;Time;v\n2025-01-19 09:00;00:31:10;1", [], "2025-01-19T09:00:00Z"),
         ("Time;Date;v\n12.5;2025-01-19 09:00;1", [], "2025-01-19T09:00:00Z"),
         ("date;sunrise;v\n2025-01-19;07:58;1", [], "2025-01-19T00:00:00Z"),
+        ("date;ts;v\n2025-01-19;2025-01-19 09:00;1", [], "2025-01-19T09:00:00Z"),
+        ("date;created_at;v\n2025-01-19;2025-03-02 09:00;1", [], "2025-01-19T00:00:00Z"),
+        ("Date;Time;AM/PM;v\n2025-01-19;01:00;PM;1", [], "2025-01-19T13:00:00Z"),
+        ("Date;Time;Millis;v\n2025-01-19;01:00:00;50;1", [], "2025-01-19T01:00:00.05Z"),
         ("Year;Month;v\n1948;2;1", [], "1948-02-01T00:00:00Z"),
         ("Year;v\n1948;1", [], "1948-01-01T00:00:00Z"),
         ("period;v\n1999Q3;1", [], "1999-07-01T00:00:00Z"),
@@ -125,6 +129,7 @@ def test_invalid_times_are_rejected_and_never_wrap_around(tmp_path):
         (["25-01-19", "25-01-20"], ["-dates", "year-first"], "2025-01-19T00:00:00Z"),
         (["01/02/2025 10:00", "01/03/2025 10:00"], ["-dates", "day-first"], "2025-02-01T10:00:00Z"),
         (["2025-07-19 09:00 BST"], ["-timezone", "Europe/London"], "2025-07-19T08:00:00Z"),
+        (["200101", "200102"], ["-time-format", "%y%m%d"], "2020-01-01T00:00:00Z"),
         (["45676", "45677"], ["-time-format", "excel"], "2025-01-19T00:00:00Z"),
     ],
 )
@@ -189,3 +194,14 @@ def test_the_iso_shortcut_agrees_with_the_patterns(form):
     strings.add(cells)
     for fast, plain in zip(strings.convert(cells), strings.convert_with_patterns(cells), strict=True):
         assert fast.tolist() == plain.tolist()
+
+
+@pytest.mark.parametrize("form", ["{month}/1/{year}", "01/{month:02}/{year}"])
+def test_one_row_per_month_shows_the_order_of_day_and_month(tmp_path, form):
+    cells = [form.format(month=month, year=year) for year in (2024, 2025) for month in range(1, 13)]
+    assert times(tmp_path, column(cells))[1] == "2024-02-01T00:00:00Z"
+
+
+def test_a_long_history_suggests_a_longer_shard_duration(tmp_path):
+    cells = [f"{year}-{month:02}" for year in range(1975, 2025) for month in range(1, 13)]
+    assert "SHARD DURATION" in read_text(tmp_path, column(cells))[2]
