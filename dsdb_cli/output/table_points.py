@@ -123,10 +123,11 @@ def series_of(names: Any, tags: Mapping[str, Any], convert: Callable[[str], str]
     for array in (names, *tags.values()):
         encoded = array if pa.types.is_dictionary(array.type) else array.dictionary_encode()
         texts.append(encoded.dictionary.cast(pa.string()).to_pylist())
-        codes.append(encoded.indices.cast(pa.int64()).fill_null(-1).to_numpy(zero_copy_only=False))
+        codes.append(np.asarray(encoded.indices.cast(pa.int32()).fill_null(-1)))
         if len(texts[-1]) > 1 or encoded.null_count:
             # Renumbering after each tag keeps the numbers below the product of the rows and one tag's values.
-            combined = pa.array(index.astype(np.int64) * (len(texts[-1]) + 1) + codes[-1] + 1).dictionary_encode()
+            numbers = index.astype(np.int64) * (len(texts[-1]) + 1) + codes[-1] + 1 if count > 1 else codes[-1]
+            combined = pa.array(numbers).dictionary_encode()
             index, count = combined.indices.to_numpy(zero_copy_only=False, writable=True), len(combined.dictionary)
     examples = np.zeros(count, np.int64)
     examples[index] = np.arange(len(index))

@@ -72,4 +72,5 @@ def _cells(key: str, column: Column) -> tuple[str, Any, str]:
         return prefix, values.cast(_TEXT), "i"
     if column.type is FieldType.BOOLEAN:
         return prefix, pc.if_else(values, "true", "false"), ""
-    return prefix, pc.if_else(pc.is_finite(values), values, pa.scalar(None, pa.float64())).cast(_TEXT), ""
+    is_finite = pc.is_finite(values)
+    return prefix, (pc.if_else(is_finite, values, None) if is_finite.false_count else values).cast(_TEXT), ""

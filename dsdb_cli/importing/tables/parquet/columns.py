@@ -220,7 +220,8 @@ class ParquetColumns:
             values = values.cast(pa.string())  # Arrow's direct conversion is not correctly rounded.
         elif pa.types.is_floating(values.type):
             values = values.cast(pa.float64())
-            values = pc.if_else(pc.is_finite(values), values, None)
+            if self._findings[name, "not finite"]:
+                values = pc.if_else(pc.is_finite(values), values, None)
         values = values.cast(_TYPES[kind], safe=not (kind == "float" and pa.types.is_integer(values.type)))
         return pc.if_else(pc.is_finite(values), values, None) if kind == "float" and self._wanted(name) else values
 

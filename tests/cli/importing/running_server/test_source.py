@@ -214,7 +214,7 @@ def test_a_connection_that_breaks(influxd: Influxd, database: str, dsdb: Any, cl
         proxy.shutdown()
     assert proxy.cuts == 0
     assert done.returncode == 0, done.stderr
-    assert "broke in the middle of an answer" in done.stderr and "Retrying." in done.stderr
+    assert "broke in the middle of an answer" in done.stderr and "Retrying" in done.stderr
     assert "50,000 points written, 0 rejected." in done.stderr
     assert re.search(rf"{database}\.autogen\.m +50,000 +50,000 ", done.stdout)
 
