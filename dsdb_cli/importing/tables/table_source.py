@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 
 import pyarrow as pa
@@ -28,6 +30,7 @@ from dsdb_cli.output.table_points import lines_of, tag_text
 
 _WEEK_NS = 7 * 86_400 * 10**9
 _MANY_WEEKS = 500
+_BATCHES_AHEAD = 2
 
 
 class TableSource:
@@ -55,16 +58,28 @@ class TableSource:
         if not after:
             warnings = [*local_times.warnings, *self._warnings.values()]
             yield from map(Note, [*table.notes(), *(f"{self._path}: warning: {text}" for text in warnings)])
-        done, number, has_values = int(after or 0), 0, bool(after)
+        # Arrow releases the GIL, so batches are formatted while the next rows are read.
+        with ThreadPoolExecutor(_BATCHES_AHEAD, thread_name_prefix="dsdb-lines") as pool:
+            pending: deque[Future[list[Item]]] = deque()
+            for items in self._conversions(table, local_times, int(after or 0)):
+                pending.append(pool.submit(list, items))
+                if len(pending) > _BATCHES_AHEAD:
+                    yield from pending.popleft().result()
+            for future in pending:
+                yield from future.result()
+
+    def _conversions(self, table: Table, local_times: LocalTimes, done: int) -> Iterator[Iterable[Item]]:
+        """Yield the items of each batch after the first ``done`` batches. They are computed when they are iterated."""
+        number, has_values = 0, done > 0
         for item in table.rows(with_fields=True):
             if number >= done and isinstance(item, Rows):
                 has_values = has_values or bool(item.have_values().any())
-                yield from self._items(local_times.to_utc(item), number + 1)
+                yield self._items(local_times.to_utc(item), number + 1)
             elif number >= done and not isinstance(item, Rows):
-                yield item
+                yield [item]
             number += isinstance(item, Rows)
         if not has_values:
-            yield Mistake(str(self._path), "no row has both a time and a value in a column that is not a tag")
+            yield [Mistake(str(self._path), "no row has both a time and a value in a column that is not a tag")]
 
     def _check(self, table: Table, local_times: LocalTimes) -> None:
         """Collect warnings about times and tags. Raises SourceError if rows would overwrite each other."""
