@@ -20,7 +20,7 @@ from dsdb_cli.importing.tables.rows import Rows, rejected_rows
 from dsdb_cli.importing.tables.table_source import TableSource
 
 _MAGIC = b"PAR1"
-_BATCH_CELLS = 120_000
+_BATCH_CELLS = 150_000
 
 
 def recognise(found: Input) -> bool:
