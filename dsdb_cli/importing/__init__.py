@@ -1,9 +1,8 @@
-"""`dsdb import`: reads what people bring and writes it to the cluster.
+"""`dsdb import`: reads files, directories and servers, and writes their points to the cluster.
 
-A **source** reads one kind of input and gives the statements that make databases, and batches of line protocol
-(``source.py`` has these types, ``options.py`` what the command line says about the input). It knows neither the cluster
-nor the terminal. The copier writes what sources give, counts, limits the rate, remembers how far it is, and compares at
-the end.
+A **source** reads one kind of input and yields statements and batches of line protocol (``source``, ``options``). It
+does not use the cluster or the terminal. ``import_run`` decides whether to resume, has the ``copier`` write the
+batches, and verifies the result: a file with ``reconciling``, and a migration from InfluxDB with ``totals``.
 
-A further kind of source is a module with ``recognise`` and ``open_source`` and its line in ``kinds.py``.
+To add a kind of source, write a module with ``recognise`` and ``open_source``, and list it in ``kinds``.
 """

@@ -34,7 +34,7 @@ def long_text(prefix: str, unit: str, suffix: str = "") -> str:
         ("dsdb_cli.importing.definitions._WITH_POLICY", "fullmatch", ("CREATE DATABASE d WITH NAME p", " ", "x"), 0),
         ("dsdb_cli.importing.line_file._HEADING", "fullmatch", ("# DML", " ", "x"), 0),
         ("dsdb_cli.importing.line_file._HEADING", "fullmatch", ("# CONTEXT-DATABASE: a", " ", "b"), 1),
-        ("dsdb_cli.importing.tables.column_roles._IN_BRACKETS", "findall", ("", "("), 0),
+        ("dsdb_cli.importing.tables.times.column_names._IN_BRACKETS", "findall", ("", "("), 0),
         ("dsdb_cli.shell.completion._AFTER", "search", ("", "a"), 0),
         ("dsdb_cli.shell.completion._LAST_WORD", "search", ("", "a", " b"), 1),
         ("dsdb_cli.shell.completion._LAST_WORD", "search", ('"', '\\"', '" b'), 1),

@@ -16,9 +16,10 @@ import pytest
 
 from dsdb_cli.errors import StaleResult
 from dsdb_cli.exporting.catalog import read_catalog
-from dsdb_cli.exporting.point_reader import ARROW, read_points
+from dsdb_cli.exporting.point_reader import read_points
 from dsdb_cli.exporting.ranges import TimeRange
 from dsdb_cli.exporting.stale_results import StaleResults
+from dsdb_cli.server.arrow_query import ARROW
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.endpoint import Endpoint
 from tests.live.cluster.test_older_copies import accept_loss

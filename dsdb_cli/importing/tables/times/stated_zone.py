@@ -13,7 +13,7 @@ _REGION = r"(?:Africa|America|Asia|Atlantic|Australia|Europe|Indian|Pacific|US)/
 _ABBREVIATIONS = "|".join([*(name for name, hours in ZONE_HOURS.items() if hours), "CST", "BST", "IST", "LST"])
 _HINT = re.compile(
     rf"{_OFFSET.pattern}|{_REGION}|(?<![A-Za-z])(?:{_ABBREVIATIONS})(?![A-Za-z])"
-    r"|(?i:local(?: standard)? ?time|\w+ (?:standard|daylight) time|ortszeit)"
+    r"|(?i:local(?: standard)? ?time|\w{1,20} (?:standard|daylight) time|ortszeit)"
 )
 _UTC = re.compile(r"(?i)(?<![a-z])(?:utc|gmt)(?![a-z])")
 
