@@ -119,7 +119,7 @@ def test_stale_replica_is_exported_only_on_request(cluster: Cluster, tmp_path: P
 
     # A replica can also become stale after the export has listed the measurements.
     client = Client(Endpoint(stale.host, stale.http_port))
-    (policy,) = read_catalog(client, "d", "", StaleResults(are_allowed=True))
+    (policy,) = read_catalog(client, "d", "", StaleResults(are_allowed=True))["d"]
     with pytest.raises(StaleResult):
         read_points(client, policy, policy.measurements[:1], TimeRange(0, 10), StaleResults(are_allowed=False))
 
