@@ -114,6 +114,8 @@ def influxd(
 
     try:
         wait_until(answers, "influxd answers", _START_TIMEOUT_S)
+        # influxd opens its HTTP port before the listeners for Graphite and other protocols.
+        wait_until(lambda: "Listening for signals" in log_path.read_text(), "all listeners are open", _START_TIMEOUT_S)
         yield server
     finally:
         process.kill()
