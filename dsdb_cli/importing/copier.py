@@ -128,8 +128,7 @@ class Copier:
         elif isinstance(item, Skipped):
             self.progress.skip(item.reason, item.rows)
         elif isinstance(item, Mistake):
-            self.progress.rejected += item.rows
-            self.progress.errors += not item.rows
+            self.progress.reject(item.rows)
             self._report.mistake(item.place, item.cause, item.text, max(1, item.rows))
         else:
             told = define(self._client, item.statement)

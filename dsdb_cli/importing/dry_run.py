@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from dsdb_cli.importing.definitions import without_password
 from dsdb_cli.importing.import_run import shown_location
 from dsdb_cli.importing.kinds import open_source
@@ -28,15 +30,15 @@ def dry_run(location: str, options: SourceOptions) -> bool:
     with Ledger() as ledger:
         for item in source.read():
             if isinstance(item, Points):
-                preview.add(item)
-                valid = ledger.add(item) if is_file else item.count
+                batch = replace(item, parsed=item.columns())
+                preview.add(batch)
+                valid = ledger.add(batch) if is_file else item.count
                 progress.accepted += valid
                 progress.rejected += item.count - valid
                 if valid < item.count:
                     _report_malformed(report, item, item.count - valid)
             elif isinstance(item, Mistake):
-                progress.rejected += item.rows
-                progress.errors += not item.rows
+                progress.reject(item.rows)
                 report.mistake(item.place, item.cause, item.text, max(1, item.rows))
             elif isinstance(item, Definition):
                 report.say(without_password(item.statement))
@@ -61,8 +63,7 @@ def _report_malformed(report: Report, points: Points, count: int) -> None:
     except DSDBError:
         errors = ()
     for error in errors:
-        place = f"{points.file}:{points.line + error.line_number - 1}" if points.line else "rejected"
-        report.mistake(place, error.reason, error.text)
+        report.mistake(points.place(error.line_number - 1, error.line_number - 1), error.reason, error.text)
     if count > len(errors):
         report.mistake("rejected", "invalid line protocol", count=count - len(errors))
 

@@ -39,6 +39,11 @@ class Progress:
     errors: int = 0
     skipped: Mapping[str, int] = field(default_factory=dict)
 
+    def reject(self, rows: int) -> None:
+        """Count rejected rows, or one other error if ``rows`` is 0."""
+        self.rejected += rows
+        self.errors += not rows
+
     def skip(self, reason: str, rows: int) -> None:
         """Count skipped rows. Copies of this object are not affected."""
         self.skipped = {**self.skipped, reason: self.skipped.get(reason, 0) + rows}

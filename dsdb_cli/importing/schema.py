@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import NamedTuple
 
+from dsdb_cli.importing.definitions import alter_shard_duration
 from dsdb_cli.importing.source import Definition, Note
 from dsdb_cli.shell.command_parser import quote_identifier
 
@@ -186,8 +187,7 @@ class ShardDurations:
             yield self._statement(self._policy.shard_duration_ns)
 
     def _statement(self, duration_ns: int) -> Definition:
-        name = f"{quote_identifier(self._policy.name)} ON {quote_identifier(self._database)}"
-        return Definition(f"ALTER RETENTION POLICY {name} SHARD DURATION {duration_ns // _SECOND_NS}s")
+        return Definition(alter_shard_duration(self._database, self._policy.name, f"{duration_ns // _SECOND_NS}s"))
 
 
 def earlier_durations(policy: Policy) -> dict[int, int]:

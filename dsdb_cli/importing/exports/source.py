@@ -17,6 +17,7 @@ from dsdb_cli.importing.exports.manifest import POLICY_OPTIONS, ExportedPolicy, 
 from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import OUTSIDE_TIME_RANGE, Definition, Item, Mistake, Note, Points, Skipped, SourceError
+from dsdb_cli.output.table import counted
 from dsdb_cli.output.table_points import ExactLines, exact_lines
 from dsdb_cli.shell.command_parser import quote_identifier
 
@@ -69,8 +70,8 @@ class ExportSource:
 
     def _notes(self) -> Iterator[Note]:
         origins = {(file.database, file.policy.name, file.measurement) for file in self._contents.files}
-        noun = "measurement" if len(origins) == 1 else "measurements"
-        yield Note(f"{self._path}: an export of DSDB with {self._total_points:,} points in {len(origins):,} {noun}")
+        measurements = counted(len(origins), "measurement")
+        yield Note(f"{self._path}: an export of DSDB with {self._total_points:,} points in {measurements}")
         for target, count in Counter(self._target(*origin) for origin in sorted(origins)).items():
             if count > 1:
                 yield Note(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from dsdb_cli.importing.source import SourceError
 
@@ -43,6 +43,19 @@ def unused_name(name: str, taken: Iterable[str]) -> str:
         number += 1
         candidate = f"{name}_{number}"
     return candidate
+
+
+def usable_key(name: str, names: Iterable[str]) -> str:
+    """Return the tag key or field key for one of the columns ``names``."""
+    # The database reserves the name "time", and line protocol cannot end a name with a backslash.
+    if name not in ("time", "") and not name.endswith("\\"):
+        return name
+    return unused_name(name.rstrip("\\") or "column", ["time", *names])
+
+
+def wanted_type(types: Mapping[str, str], name: str) -> str:
+    """Return the type that -types specifies for a column, or an empty string."""
+    return types.get(name) or next((kind for key, kind in types.items() if find_columns([name], [key])[0]), "")
 
 
 def flag_value(names: Iterable[str]) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -11,16 +10,6 @@ import pytest
 from tests.live.daemons import Daemon
 
 pytestmark = pytest.mark.slow
-
-
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Daemon]:
-    daemon = Daemon(tmp_path_factory.mktemp("cluster"), settings={"http": ["log-enabled = false"]}).start()
-    try:
-        yield daemon
-        assert "Traceback" not in daemon.log
-    finally:
-        daemon.kill()
 
 
 def test_two_policies_of_one_database(cluster: Daemon, dsdb: Any, tmp_path: Path) -> None:

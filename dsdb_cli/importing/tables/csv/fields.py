@@ -8,7 +8,7 @@ from typing import Any
 
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.tables.csv.values import ColumnValues
-from dsdb_cli.importing.tables.names import find_columns, unused_name
+from dsdb_cli.importing.tables.names import unused_name, wanted_type
 from dsdb_cli.importing.tables.options import TableOptions
 
 
@@ -26,24 +26,23 @@ class Fields:
     def add(self, measurement: str, key: str, cells: Any) -> None:
         """Examine a block of a column."""
         if (measurement, key) not in self._columns:
-            self._columns[measurement, key] = ColumnValues(key, self._wanted_type(key), self._options.missing)
+            self._columns[measurement, key] = ColumnValues(
+                key, wanted_type(self._options.types, key), self._options.missing
+            )
         self._columns[measurement, key].add(cells)
-
-    def _wanted_type(self, key: str) -> str:
-        types = self._options.types
-        return types.get(key) or next((kind for name, kind in types.items() if find_columns([key], [name])[0]), "")
 
     def decide(self, delimiter: str, unnamed_first_columns: Collection[str], *, is_american: bool) -> None:
         """Choose the types. Raises SourceError if -types cannot be applied or the decimal separator is in doubt."""
         for (measurement, key), column in self._columns.items():
+            wanted = wanted_type(self._options.types, key)
             if problem := column.decide():
                 raise SourceError(
-                    f"{self._path}: column {key} has {problem}, so it cannot be {self._wanted_type(key)}. Change "
+                    f"{self._path}: column {key} has {problem}, so it cannot be {wanted}. Change "
                     "-types, or list the values to omit with -missing."
                 )
             if column.word_count:
                 self._word_fields[measurement, key] = unused_name(f"{key}_text", (name for _, name in self._columns))
-            if key in unnamed_first_columns and column.kind == "integer" and not self._wanted_type(key):
+            if key in unnamed_first_columns and column.kind == "integer" and not wanted:
                 self._row_indexes.add(key)
         self._decimal_separator = self._options.decimal or self._common_separator(delimiter, is_american=is_american)
 

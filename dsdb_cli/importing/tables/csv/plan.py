@@ -15,7 +15,7 @@ from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.tables.arrays import NO_STRING
 from dsdb_cli.importing.tables.csv.influx_tags import unpacked_tags
 from dsdb_cli.importing.tables.csv.reader import Block
-from dsdb_cli.importing.tables.names import find_columns, require_columns, unused_name
+from dsdb_cli.importing.tables.names import find_columns, require_columns, unused_name, usable_key
 from dsdb_cli.importing.tables.times.column_finder import TimeColumnFinder
 from dsdb_cli.importing.tables.times.columns import TimeColumns
 from dsdbd.text.spreadsheet_cells import unescape, unescape_text
@@ -55,9 +55,7 @@ class HeaderPlan:
         self.index = "" if original[0] or 0 in taken or not block.header_line else self.names[0]
         for position, name in enumerate(self.names):
             if position not in taken:
-                # The database reserves the name "time", and line protocol cannot end a name with a backslash.
-                is_usable = name != "time" and not name.endswith("\\")
-                key = name if is_usable else unused_name(name.rstrip("\\") or "column", ["time", *self.names])
+                key = usable_key(name, self.names)
                 (self.tags if position in tags else self.fields)[key] = position
                 if original[position] and key != original[position]:
                     self.renamed[key] = original[position]

@@ -15,7 +15,7 @@ import pyarrow.compute as pc
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import SourceError
 from dsdb_cli.importing.tables.arrays import to_numpy
-from dsdb_cli.importing.tables.names import find_columns, require_columns, unused_name
+from dsdb_cli.importing.tables.names import require_columns, unused_name, usable_key, wanted_type
 from dsdb_cli.importing.tables.times.column_finder import TimeColumnFinder
 from dsdb_cli.importing.tables.times.column_names import named_time_columns
 from dsdb_cli.importing.tables.times.columns import TimeColumns
@@ -106,11 +106,7 @@ class ParquetColumns:
         names = list(self._types)
         wanted = {names[position] for position in require_columns(self.path, "-tags", names, tags)}
         for name, kind in self._types.items():
-            key = (
-                unused_name(name.rstrip("\\") or "column", ["time", *names])
-                if name in ("time", "") or name[-1] == "\\"
-                else name
-            )
+            key = usable_key(name, names)
             if name in self._time_names:
                 continue
             if not _field_type(kind):
@@ -125,8 +121,7 @@ class ParquetColumns:
                 self.fields[name] = key
 
     def _wanted(self, name: str) -> str:
-        types = self._options.table.types
-        return types.get(name) or next((kind for key, kind in types.items() if find_columns([name], [key])[0]), "")
+        return wanted_type(self._options.table.types, name)
 
     def _depends_on_values(self, name: str) -> bool:
         kind = self._types[name]

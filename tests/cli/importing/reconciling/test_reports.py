@@ -8,20 +8,8 @@ import urllib.request
 
 import pytest
 
-from tests.live.daemons import Daemon
-
 pytestmark = pytest.mark.slow
 START = 1_767_225_600
-
-
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
-    daemon = Daemon(tmp_path_factory.mktemp("cluster"), settings={"http": ["log-enabled = false"]}).start()
-    try:
-        yield daemon
-        assert "Traceback" not in daemon.log
-    finally:
-        daemon.kill()
 
 
 @pytest.fixture
