@@ -28,7 +28,6 @@ from dsdbd.http.auth.authorizer import Authorizer
 from dsdbd.http.auth.browser_requests import refuse_other_sites
 from dsdbd.http.auth.node_signature import NodeSignatures
 from dsdbd.http.fast_path.connection import FastPath
-from dsdbd.http.fast_path.small_queries import SmallQueries
 from dsdbd.http.fast_path.write_batching import WriteBatcher
 from dsdbd.http.internal.routes import NodeApi
 from dsdbd.http.page.assets import PageFiles
@@ -72,7 +71,6 @@ class Applications:
         self._sql = SqlHandler(services, sql, self.auth, catch_up)
         self._remote_write = RemoteWriteHandler(self._write, self._write.max_body_bytes, node.memory)
         self._remote_read = RemoteReadHandler(services, self.auth, catch_up)
-        self._small_queries = SmallQueries(services, self.auth, catch_up)
         self._v2 = V2Routes(services, self.auth, catch_up)
         self._page = PageFiles()
         self._health = HealthPages(services, self.auth)
@@ -94,7 +92,6 @@ class Applications:
             make_connection,
             self._write,
             self._write_batcher,
-            self._small_queries,
             self._stats,
             self._remote_write.packed,
             limit_bytes=self._write.max_body_bytes,

@@ -1,8 +1,8 @@
-"""The connections of a public address: ordinary requests are answered here, every other one is left to aiohttp.
+"""The connections of a public address: ordinary writes are handled here, and all other requests by aiohttp.
 
-Ordinary are writes, and small queries from a prepared plan. A connection is handed over to aiohttp with its first other
-request, and taken back with the next ordinary one once aiohttp has answered everything. Client libraries create a
-database and then write on the same connection, so that they would lose the fast path if it stayed with aiohttp.
+A connection is handed over to aiohttp with its first other request, and taken back with the next ordinary write once
+aiohttp has sent all its responses. Client libraries create a database and then write on the same connection, so they
+would lose the fast path if the connection stayed with aiohttp.
 """
 
 from __future__ import annotations
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
 
     from dsdbd.http.api.writes.formats import BodyFormat, Target
     from dsdbd.http.api.writes.handler import WriteHandler
-    from dsdbd.http.fast_path.small_queries import SmallAnswer, SmallQueries
     from dsdbd.http.fast_path.write_batching import WriteBatcher
     from dsdbd.http.server.request_stats import RequestStats
 
@@ -54,7 +53,6 @@ class FastPath:
         make_aiohttp: Callable[[], Any],
         handler: WriteHandler,
         batcher: WriteBatcher,
-        queries: SmallQueries,
         stats: RequestStats,
         samples: BodyFormat,
         *,
@@ -65,7 +63,6 @@ class FastPath:
         self.make_aiohttp = make_aiohttp
         self.handler = handler
         self.batcher = batcher
-        self.queries = queries
         self.stats = stats
         self.samples = samples
         self.limit_bytes = limit_bytes
@@ -83,10 +80,9 @@ class FastPath:
 
     def accepted_sender(self, head: RequestHead, address: str) -> str | None:
         """The sender of a write that may be stored without further checks; None for any other request."""
-        target = head.line.target
-        if target is None or head.headers.size_bytes > self.limit_bytes():
+        if head.headers.size_bytes > self.limit_bytes():
             return None
-        return self.handler.accepted_sender(target, head, address)
+        return self.handler.accepted_sender(head.line.target, head, address)
 
     def response(self, error: BaseException | None, request_id: str) -> bytes:
         """The bytes of a response: 204, or the error."""
@@ -101,15 +97,6 @@ class FastPath:
         if b"\r\nContent-Length:" not in start:
             start += b"Content-Length: %d\r\n" % len(body)
         return b"".join((start, self._headers % (encoded_id, encoded_id), body))
-
-    def query_response(self, answer: SmallAnswer, request_id: str) -> bytes:
-        """The bytes of the response to a query."""
-        encoded_id = request_id.encode()
-        self._renew_headers()
-        packed = "Content-Encoding: gzip\r\n" if answer.packed else ""
-        kind = f"Content-Type: {answer.content_type}\r\n{packed}"
-        start = f"HTTP/1.1 200 OK\r\n{kind}Content-Length: {len(answer.body)}\r\n".encode()
-        return b"".join((start, self._headers % (encoded_id, encoded_id), answer.body))
 
     def _renew_headers(self) -> None:
         """Format the headers that all responses of one second share."""
@@ -157,7 +144,6 @@ class FastPathConnection(asyncio.Protocol):
         self._pipelined = b""
         self._paused = False
         self._is_stalled = False
-        self._is_unprepared = False
         self._task: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._aiohttp: Any = None
@@ -295,16 +281,6 @@ class FastPathConnection(asyncio.Protocol):
         if head is None:
             return False
         started_s = time.monotonic()
-        if head.line.target is None:
-            answer = self._path.queries.answer(head)
-            if answer is None:
-                self._is_unprepared = True
-                return False
-            self._take_back()
-            self._started_s = started_s
-            self._pipelined = data[size:]
-            self._answer_query(head, answer)
-            return True
         sender = self._path.accepted_sender(head, self._address)
         if sender is None:
             return False
@@ -315,13 +291,6 @@ class FastPathConnection(asyncio.Protocol):
         self._active_s = self._started_s = started_s
         self._read_body(head, data[size:])
         return True
-
-    def _answer_query(self, head: RequestHead, answer: SmallAnswer) -> None:
-        request_id = self._request_id(head)
-        response = self._path.query_response(answer, request_id)
-        self._send(response)
-        self._path.queries.log(head, answer, self._address, request_id)
-        self._record(head, 200, len(answer.body), request_id)
 
     def _read_body(self, head: RequestHead, part: bytes) -> None:
         self._pipelined = self._body.add(part)
@@ -334,7 +303,6 @@ class FastPathConnection(asyncio.Protocol):
             self._answer(error)
             return
         target, packed = head.line.target, head.headers.packed
-        assert target is not None, "only writes have a body"
         if head.headers.has_samples:
             storing = self._store(target, body, packed=False, body_format=self._path.samples)
             self._task = asyncio.get_running_loop().create_task(storing)
@@ -419,14 +387,14 @@ class FastPathConnection(asyncio.Protocol):
         line, headers, stats = head.line, head.headers, self._path.stats
         took_s = self._active_s - self._started_s
         REQUESTS.observe(line.path, status, took_s)
-        stats.count(line.path, status, took_s, received=max(headers.size_bytes, 0), sent=size_bytes)
+        stats.count(line.path, status, took_s, received=headers.size_bytes, sent=size_bytes)
         if stats.profiling:
             stats.count_sender(line.path, head.user, self._address)
         if self._path.log_enabled:
             text = access_line(
                 remote=self._address,
                 user=head.user,
-                method=line.method,
+                method="POST",
                 path_qs=line.path_qs,
                 status=status,
                 size=size_bytes,
@@ -455,7 +423,6 @@ class FastPathConnection(asyncio.Protocol):
             self._aiohttp_missing_bytes -= len(data)
         if self._aiohttp_missing_bytes is not None and self._aiohttp_missing_bytes < 0:
             self._aiohttp_missing_bytes = None
-        self._aiohttp.is_unprepared, self._is_unprepared = self._is_unprepared, False
         self._aiohttp.data_received(data)
 
     def _take_back(self) -> None:

@@ -1,6 +1,6 @@
-"""Parses the head of an ordinary write or query without building a request object. Pure.
+"""Parses the head of an ordinary write without building a request object. Pure.
 
-Client libraries, agents and dashboards send ordinary requests thousands of times a second. A head with anything else
+Client libraries and agents send ordinary requests thousands of times a second. A head with anything else
 that HTTP allows is left to aiohttp.
 """
 
@@ -15,12 +15,12 @@ from urllib.parse import parse_qsl
 from dsdbd.errors import RequestError, Unauthenticated
 from dsdbd.http.api.writes.formats import Target, target_of
 from dsdbd.http.auth.credentials import Credentials, UserPassword, credentials_of
-from dsdbd.http.server.request_params import as_meant, epoch_problem
+from dsdbd.http.server.request_params import as_meant
 from dsdbd.http.server.responses import JSON, content_type_for
 from dsdbd.text.redaction import RedactedText, redact
 
 REMOTE_WRITE = "/api/v1/prom/write"
-STARTS = (b"POST /write?", b"POST /api/v1/prom/write?", b"GET /query?")
+STARTS = (b"POST /write?", b"POST /api/v1/prom/write?")
 """The first bytes of every ordinary request."""
 HEAD_END = b"\r\n\r\n"
 MAX_HEAD_BYTES = 4096
@@ -51,27 +51,22 @@ _UNIQUE = frozenset(
 class RequestLine(NamedTuple):
     """The first line of an ordinary request."""
 
-    method: str
     path: str
     params: Mapping[str, str]
     path_qs: str
     """Path and query for the log, which removes passwords where that was not done before."""
-    target: Target | None
-    """Where a write stores its points; None for a query."""
+    target: Target
 
 
 class RequestHeaders(NamedTuple):
     """The headers of an ordinary request."""
 
     size_bytes: int
-    """Length of the body as it is sent, packed or not; -1 without a length."""
+    """Length of the body as it is sent, compressed or not."""
     packed: bool
     """Whether the body is gzipped."""
     has_samples: bool
     """Whether the body is what Prometheus sends: its first version, packed with snappy."""
-    takes_gzip: bool
-    """Whether the answer is to be gzipped where that is usual."""
-    accept: str
     request_id: str
     """The id that the client sent with the request; empty without one."""
     referer: str
@@ -123,11 +118,6 @@ def _parse(head: bytes) -> RequestHead | None:
     line = None if headers is None else _parse_line(first)
     if headers is None or line is None:
         return None
-    if line.target is None:
-        if headers.size_bytes > 0 or headers.packed:
-            return None
-    elif headers.size_bytes < 0 or content_type_for(headers.accept) != JSON:
-        return None
     return RequestHead(line, headers) if headers.has_samples == (line.path == REMOTE_WRITE) else None
 
 
@@ -135,21 +125,19 @@ def _parse(head: bytes) -> RequestHead | None:
 def _parse_line(first: bytes) -> RequestLine | None:
     if not first.isascii() or not first.endswith(_VERSION.encode()):
         return None
-    method, _, path_qs = first.decode().removesuffix(_VERSION).partition(" ")
+    path_qs = first.decode().removesuffix(_VERSION).removeprefix("POST ")
     path, _, query = path_qs.partition("?")
     if not _PLAIN_QUERY.fullmatch(query):
         return None
     try:
         pairs = parse_qsl(query, keep_blank_values=True, errors="strict")
         params = as_meant(dict(reversed(pairs)))  # of several with one name the first one counts
-        target = None if path == "/query" else target_of(params)
+        target = target_of(params)
     except (ValueError, RequestError):
         return None
-    if params.get("pretty") == "true" or epoch_problem(params):
+    if params.get("pretty") == "true":
         return None
-    # Writes repeat their target, and each query is another one, which the log searches if it shows it.
-    shown = path_qs if target is None else RedactedText(redact(path_qs))
-    return RequestLine(method, path, params, shown, target)
+    return RequestLine(path, params, RedactedText(redact(path_qs)), target)
 
 
 @functools.lru_cache(_MAX_CACHED)
@@ -164,20 +152,19 @@ def _parse_headers(lines: bytes) -> RequestHeaders | None:
             return None
         headers.setdefault(name, value.strip(b" \t").decode("ascii"))
     length, encoding = headers.get(b"content-length"), headers.get(b"content-encoding", "identity").lower()
-    if length is not None and not (length.isdigit() and len(length) < 12):
+    if length is None or not (length.isdigit() and len(length) < 12):
         return None
     has_samples = (encoding, headers.get(b"content-type")) == ("snappy", "application/x-protobuf")
     if (
         not (has_samples or encoding in ("identity", "gzip", ""))
         or headers.get(b"connection", "keep-alive").lower() != "keep-alive"
+        or content_type_for(headers.get(b"accept", "")) != JSON
     ):
         return None
     return RequestHeaders(
-        size_bytes=-1 if length is None else int(length),
+        size_bytes=int(length),
         packed=encoding == "gzip",
         has_samples=has_samples,
-        takes_gzip="gzip" in headers.get(b"accept-encoding", ""),
-        accept=headers.get(b"accept", ""),
         request_id=headers.get(b"x-request-id") or headers.get(b"request-id") or "",
         referer=RedactedText(redact(headers.get(b"referer", "-"))),
         agent=RedactedText(redact(headers.get(b"user-agent", "-"))),

@@ -7,7 +7,6 @@ kilobytes of anything.
 from __future__ import annotations
 
 import re
-from typing import Any
 
 import structlog
 from aiohttp import web
@@ -30,16 +29,9 @@ def reason_of(message: str) -> str:
 
 
 class AiohttpConnection(web.RequestHandler):
-    """Tells whether it is idle, and does not quote unreadable requests.
+    """Tells whether it is idle, and does not quote unreadable requests."""
 
-    ``is_unprepared``: no prepared plan can answer the next query, as was found before it came here.
-    """
-
-    __slots__ = ("is_unprepared",)
-
-    def __init__(self, *arguments: Any, **options: Any) -> None:
-        super().__init__(*arguments, **options)
-        self.is_unprepared = False
+    __slots__ = ()
 
     @property
     def is_idle(self) -> bool:

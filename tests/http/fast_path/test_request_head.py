@@ -36,7 +36,7 @@ def test_an_ordinary_write() -> None:
     assert found.line.target == Target("a b", "r", "ms", Consistency.ALL)
     headers = found.headers
     assert (headers.size_bytes, headers.packed, headers.request_id, headers.agent) == (12, True, "abc", "u")
-    assert (headers.referer, headers.takes_gzip) == ("-", False)
+    assert headers.referer == "-"
     assert size == 188
 
 
@@ -49,16 +49,6 @@ def test_samples_of_prometheus() -> None:
     assert parse_head(head(line, *lines[:-1], f"{kind};proto=io.prometheus.write.v2.Request"))[0] is None
     assert parse_head(head(line, *lines[:2], kind))[0] is None
     assert parse_head(head("POST /write?db=d HTTP/1.1", *lines))[0] is None
-
-
-def test_an_ordinary_query() -> None:
-    line = "GET /query?db=d&q=SELECT+%22v%22%20FROM+m&epoch=ms HTTP/1.1"
-    found, size = parse_head(head(line, HOST, "Accept-Encoding: deflate, gzip", "Accept: application/csv"))
-    assert found is not None
-    assert (found.line.method, found.line.path, found.line.target) == ("GET", "/query", None)
-    assert found.line.params == {"db": "d", "q": 'SELECT "v" FROM m', "epoch": "ms"}
-    assert (found.headers.takes_gzip, found.headers.accept, found.user) == (True, "application/csv", "-")
-    assert size == 129
 
 
 @pytest.mark.parametrize(
@@ -93,11 +83,7 @@ def test_an_ordinary_query() -> None:
         ("POST /write?db=d&pretty=true HTTP/1.1", [LENGTH]),
         ("POST /write?db=d HTTP/1.1", [LENGTH, "Accept: application/csv"]),
         ("POST /query?q=SELECT+v+FROM+m HTTP/1.1", [LENGTH]),
-        ("GET /query?q=SELECT+v+FROM+m HTTP/1.0", []),
-        ("GET /query?q=SELECT+v+FROM+m HTTP/1.1", [LENGTH]),
-        ("GET /query?q=SELECT+v+FROM+m HTTP/1.1", ["Connection: close"]),
-        ("GET /query?q=SELECT+v+FROM+m HTTP/1.1", ["Origin: http://x"]),
-        ("GET /query?q=SELECT+v+FROM+m&pretty=true HTTP/1.1", []),
+        ("GET /query?db=d&q=SELECT+v+FROM+m HTTP/1.1", []),
         ("GET /ping HTTP/1.1", []),
     ],
 )

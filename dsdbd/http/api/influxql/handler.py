@@ -24,7 +24,6 @@ from dsdbd.http.api.influxql.row_limit import limit_rows
 from dsdbd.http.api.influxql.statement_runner import StatementRunner
 from dsdbd.http.auth.browser_requests import changes, refuse_other_site
 from dsdbd.http.auth.form_login import FormLogin
-from dsdbd.http.server.aiohttp_connection import AiohttpConnection
 from dsdbd.http.server.client_disconnect import cancel_when_gone
 from dsdbd.http.server.responses import header_text, no_content, request_id
 from dsdbd.http.server.streaming import STREAMING
@@ -79,7 +78,7 @@ class QueryHandler:
         if not text:
             raise RequestError('missing required parameter "q"')
         # PreparedQueries keeps the texts that it is asked for; those of other statements may contain passwords.
-        if text[:6].upper() == "SELECT" and _READ_OPTIONS.isdisjoint(form) and not _is_unprepared(request):
+        if text[:6].upper() == "SELECT" and _READ_OPTIONS.isdisjoint(form):
             answer = await self._answer_prepared(request, form, text, user)
             if answer is not None:
                 return answer
@@ -180,15 +179,6 @@ class QueryHandler:
         self._async_tasks.add(task)
         task.add_done_callback(self._async_tasks.discard)
         return no_content(request)
-
-
-def _is_unprepared(request: web.Request) -> bool:
-    """Whether the prepared plans were asked before the request came to aiohttp."""
-    connection = request.protocol
-    if not isinstance(connection, AiohttpConnection) or not connection.is_unprepared:
-        return False
-    connection.is_unprepared = False
-    return True
 
 
 async def _single_result(series: list[SeriesBlock]) -> AsyncGenerator[ResultEvent, None]:
