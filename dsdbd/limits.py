@@ -178,9 +178,6 @@ MAX_CACHED_STATEMENTS = 256
 each."""
 MAX_CACHED_STATEMENT_CHARS = 2_000
 """Longer query texts, and those with longer bound parameters, are parsed each time: they rarely come twice."""
-MAX_CACHED_LISTINGS = 64
-"""Answers of SHOW statements that are kept until a shard changes, because dashboards repeat them: at most about 1 MB
-each."""
 
 MAX_CATALOG_EXPRESSION = 256 << 10
 """Characters of one expression with functions of PostgreSQL, written for DuckDB: functions in functions would make it

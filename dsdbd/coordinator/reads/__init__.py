@@ -8,8 +8,8 @@
    ``ScatterGather.gather`` sends the plan to one owner of each shard. There ``SelectExecutor.serve`` answers from
    ``LocalExecutor.run``. ``query.merge`` and ``query.finish`` make rows of the partial results.
 
-Small queries that repeat are answered before all that by ``PreparedQueries.answer``, SHOW statements by
-``KeptListings.find``; subqueries are run from within by ``subqueries.answer``.
+Small queries that repeat are answered before all that by ``PreparedQueries.answer``; subqueries are run from
+within by ``subqueries.answer``. ``ShowExecutor`` runs the SHOW statements about stored points.
 
 Why a replica is not asked: ``ReplicaHealth.preferred_owner`` ranks the owners of a shard. A node that is down comes
 last, and before it a replica that may miss points: after a start, an absence, damage or a refusal, while hints for it

@@ -16,33 +16,30 @@ from dsdbd.coordinator.reads import subqueries
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.interleaving import interleave
 from dsdbd.coordinator.reads.local.executor import LocalExecutor
-from dsdbd.coordinator.reads.local.kept_listings import KeptListings
 from dsdbd.coordinator.reads.local.prepared_queries import PreparedQueries
 from dsdbd.coordinator.reads.local.shards import LocalShards
-from dsdbd.coordinator.reads.local.statements import LocalStatements, PlannedSelect, StartedSelect, checked, finished
+from dsdbd.coordinator.reads.local.statements import LocalStatements, PlannedSelect, StartedSelect, finished
 from dsdbd.coordinator.reads.pushdown import Pushdown
 from dsdbd.coordinator.reads.queried_shards import requested_shards, schema_requests, shards_between, time_range
 from dsdbd.coordinator.reads.query_threads import QueryThreads
 from dsdbd.coordinator.reads.read_options import ReadLevel
 from dsdbd.coordinator.reads.row_reader import RowReader, merged
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ScatterGather, ShardsRequest
+from dsdbd.coordinator.reads.show_executor import ShowExecutor
 from dsdbd.errors import ShardUnavailable
-from dsdbd.influxql.format.expressions import to_text
-from dsdbd.meta.state import lookups
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.output.documents import AnswerPart
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
+    from collections.abc import AsyncGenerator, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
-    from dsdbd.coordinator.reads.local.kept_listings import ShowScope
     from dsdbd.coordinator.reads.queried_shards import Source
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
-    from dsdbd.influxql import ast, ast_show
+    from dsdbd.influxql import ast
     from dsdbd.meta.state.lookups import ShardPlace
-    from dsdbd.query import MeasurementSchema, OwnerAnswer, PartialResult, SeriesBlock, SeriesRows, Steps
+    from dsdbd.query import MeasurementSchema, OwnerAnswer, PartialResult, SeriesBlock, Steps
     from dsdbd.replication.repair.service import AntiEntropy
 
 
@@ -57,9 +54,9 @@ class SelectExecutor:
         self._executor = LocalExecutor(node, storage)
         self._local = LocalStatements(node, health, self._executor)
         self.local_shards = LocalShards(node, storage, health)
-        self.listings = KeptListings(node, self.local_shards)
         self.prepared = PreparedQueries(node, self.local_shards, repair)
         self._scatter = ScatterGather(node, health, repair.read_repair, self._read_locally)
+        self.show = ShowExecutor(node, self._scatter, threads)
         self.rows = RowReader(node, health, self._executor, self._scatter, self.work)
         self._pushdown = Pushdown(node, self._scatter, self._local, self.prepared, threads)
 
@@ -148,32 +145,6 @@ class SelectExecutor:
             return answers[0]
         return await cancelled.guard(self.work(merged, step.plan, answers))
 
-    async def show(
-        self, statement: ast_show.SchemaStatement, scopes: Iterable[ShowScope], now_ns: int, cancelled: Cancellation
-    ) -> list[SeriesRows | SeriesBlock]:
-        """The answer of a SHOW statement from every shard that its scopes are about. Raises as ``select`` does."""
-        scopes = tuple(scopes)
-        if cancelled.options.level is ReadLevel.ONE and (shards := self.listings.shards(scopes)) is not None:
-            found = self.listings.find(statement, scopes, shards)
-            if found is None:
-                found = await cancelled.guard(self.work(self._local.show, statement, shards, now_ns, cancelled))
-                if found is not None:
-                    self.listings.keep(statement, scopes, shards, found)
-            if found is not None:
-                return found
-        reads = [read for scope in scopes for read in self._show_reads(scope, now_ns)]
-        answers = [await self._scatter.gather(ShardsRequest(*read), cancelled) for read in reads]
-        return await cancelled.guard(
-            self.work(_shown, statement, [part for parts in answers for part in parts], cancelled)
-        )
-
-    def _show_reads(self, scope: ShowScope, now_ns: int) -> Iterator[tuple[ReadRequest, tuple[ShardPlace, ...]]]:
-        owner = lookups.database(self._node.metadata.state, scope.database)
-        text = to_text(scope.statement).encode()
-        for name in owner.policies if scope.policy is None else (scope.policy,):
-            request = ReadRequest("show", scope.database, name, [], text, now_ns=now_ns)
-            yield request, shards_between(self._node.metadata.state, scope.database, name, MIN_TIME_NS, MAX_TIME_NS)
-
     async def serve(self, body: bytes, cancelled: Cancellation, *, refuse_behind: bool = False) -> bytes:
         """Answer another coordinator's request for shards that this node owns.
 
@@ -237,10 +208,3 @@ class SelectExecutor:
 
 async def _single_part(series: list[SeriesBlock]) -> AsyncGenerator[AnswerPart, None]:
     yield AnswerPart(series)
-
-
-def _shown(
-    statement: ast_show.SchemaStatement, parts: Iterable[OwnerAnswer], cancelled: Cancellation
-) -> list[SeriesRows | SeriesBlock]:
-    """The rows of a SHOW statement, from the parts of all shards."""
-    return checked(query.show_finish(statement, [part for part in parts if isinstance(part, bytes)]), cancelled)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from dsdbd import query
-from dsdbd.coordinator.reads.local.kept_listings import ShowScope
+from dsdbd.coordinator.reads.show_executor import ShowScope
 from dsdbd.influxql import ast, ast_show
 from dsdbd.meta.state import lookups
 from dsdbd.query.show.cardinality import is_estimate
@@ -35,19 +35,7 @@ async def show_schema(
         if isinstance(statement, _COUNTS_OF_NOTHING) and is_estimate(statement):
             return query.show_finish(statement, [])
     scopes = _scopes(statement, database, context)
-    return iter(await context.services.reader.show(statement, scopes, context.now_ns, context.cancelled))
-
-
-def kept_listing(
-    statement: ast_show.SchemaStatement, context: StatementContext
-) -> list[SeriesRows | SeriesBlock] | None:
-    """The answer, where it is known from the last time. Raises DSDBError."""
-    database, listings = context.database_or(statement.database), context.services.reader.listings
-    if database not in context.node.metadata.state.databases:
-        return None
-    scopes = _scopes(statement, database, context)
-    shards = listings.shards(scopes)
-    return None if shards is None else listings.find(statement, scopes, shards)
+    return iter(await context.services.reader.show.run(statement, scopes, context.now_ns, context.cancelled))
 
 
 def _scopes(statement: ast_show.SchemaStatement, database: str, context: StatementContext) -> tuple[ShowScope, ...]:

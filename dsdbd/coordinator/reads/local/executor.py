@@ -26,11 +26,10 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.coordinator.reads.cancellation import Cancellation
-    from dsdbd.coordinator.reads.local.shards import FoundShards
     from dsdbd.coordinator.reads.scatter_gather import ReadRequest
     from dsdbd.influxql import ast_show
     from dsdbd.meta.state.lookups import ShardPlace
-    from dsdbd.query import Listing, MeasurementSchema, OwnerAnswer, SelectPlan
+    from dsdbd.query import MeasurementSchema, OwnerAnswer, SelectPlan
 
 log = structlog.get_logger("query")
 
@@ -46,19 +45,6 @@ class LocalExecutor:
         """Fields and tags of the measurements that a request names. Raises NotOwner, ShardUnavailable."""
         with self._complete_or_refused(places):
             return query.shard_schema(self._readers(places), _measurement_filters(request))
-
-    def list_names(
-        self,
-        listing: Listing,
-        statement: ast_show.SchemaStatement,
-        shards: FoundShards,
-        now_ns: int,
-        cancelled: Cancellation,
-    ) -> None:
-        """Add to a listing what these shards have for a SHOW statement. Raises as ``run`` does."""
-        if shards.places:
-            with self._complete_or_refused(shards.places):
-                query.add_listing(listing, statement, shards.sets, now_ns, cancelled)
 
     def run(
         self,

@@ -17,15 +17,12 @@ from dsdbd.errors import Unavailable
 from dsdbd.query.select_limits import limit_buckets
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.local.executor import LocalExecutor
-    from dsdbd.coordinator.reads.local.kept_listings import ShownShards
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
-    from dsdbd.influxql import ast, ast_show
-    from dsdbd.query import PartialResult, SelectPlan, SeriesBlock, SeriesRows, Steps, TypedPlans
+    from dsdbd.influxql import ast
+    from dsdbd.query import PartialResult, SelectPlan, SeriesBlock, Steps, TypedPlans
     from dsdbd.query.schema import Schemas
 
 
@@ -96,18 +93,6 @@ class LocalStatements:
         emit = None if found is None else steps.send(found)
         return emit if isinstance(emit, query.Emit) and emit.last else None
 
-    def show(
-        self, statement: ast_show.SchemaStatement, shards: ShownShards, now_ns: int, cancelled: Cancellation
-    ) -> list[SeriesRows | SeriesBlock] | None:
-        """The answer of a SHOW statement; None where not all shards can be read on this node."""
-        listing = query.new_listing(statement)
-        try:
-            for part, found in shards.parts:
-                self._executor.list_names(listing, part, found, now_ns, cancelled)
-        except Unavailable:
-            return None
-        return checked(query.show_rows(statement, listing), cancelled)
-
     def plan(self, statement: ast.Select, schemas: Schemas, now_ns: int) -> PlannedSelect:
         """Plan a SELECT within the configured limits. Raises RequestError."""
         typed = query.plan_by_types(statement, schemas, now_ns)
@@ -162,12 +147,3 @@ class _NotLocal(Exception):
 def finished(plan: SelectPlan, partial: PartialResult, cancelled: Cancellation) -> list[SeriesBlock]:
     """The rows of a merged partial result. Raises QueryCancelled."""
     return list(query.finish(plan, partial, cancelled))
-
-
-def checked(series: Iterable[SeriesRows | SeriesBlock], cancelled: Cancellation) -> list[SeriesRows | SeriesBlock]:
-    """The rows of a SHOW statement. Raises QueryCancelled."""
-    rows = []
-    for one in series:
-        cancelled.check()
-        rows.append(one)
-    return rows
