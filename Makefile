@@ -69,6 +69,7 @@ fault: setup     ## break nodes for a while and check what they hold: make fault
 
 bench: setup     ## measure everything, beside InfluxDB and VictoriaMetrics; nothing else should run meanwhile
 	$(PYTHON) -m pip --python $(BIN)/python install --quiet --constraint constraints.txt --editable '.[dev,bench]'
+	$(BIN)/python -m benchmarks.live
 	$(BIN)/python -m benchmarks.meta_commit
 	$(BIN)/python -m benchmarks.cluster_times
 	$(BIN)/python -m benchmarks.stalls

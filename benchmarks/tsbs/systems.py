@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import compileall
+import dataclasses
 import json
 import re
 import shutil
@@ -47,11 +48,15 @@ class System(ABC):
     """Whether acknowledged points survive kill -9."""
     quiet_s = 3.0
     """Time without a change after which files are final; longer than the pause between rounds of background work."""
+    flushes_early = True
+    """Whether a shard is flushed and compacted seconds after its last write, instead of after the default interval."""
 
-    def __init__(self, root: Path, database: str = "benchmark") -> None:
+    def __init__(self, root: Path, database: str = "benchmark", host: str = HOST) -> None:
         self.root = root
         self.database = database
-        self.port = free_port(HOST)
+        self.host = host
+        self.port = free_port(host)
+        self._launched_s = 0.0
         self.process: subprocess.Popen[bytes] | None = None
         root.mkdir(parents=True, exist_ok=True)
 
@@ -82,10 +87,20 @@ class System(ABC):
 
     def start(self) -> float:
         """Start the process; returns the seconds until it accepts requests; raises ServerFailed."""
+        self.launch()
+        return self.wait_ready()
+
+    def launch(self) -> None:
+        """Start the process without waiting for it."""
         command = self._command()
-        began_s = time.monotonic()
+        self._launched_s = time.monotonic()
         with self.log_path.open("ab") as log:
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def wait_ready(self) -> float:
+        """Wait until the launched server accepts requests, and return the seconds since the launch."""
+        assert self.process is not None
+        began_s = self._launched_s
         while True:
             if self.process.poll() is not None:
                 raise ServerFailed(f"{self.name} ended with {self.process.returncode}: {self.log_path}")
@@ -138,7 +153,7 @@ class System(ABC):
 
     def connect(self, timeout_s: float = 300.0) -> Connection:
         """Open a connection, on which nothing may take longer than ``timeout_s``."""
-        return Connection(HOST, self.port, timeout_s)
+        return Connection(self.host, self.port, timeout_s)
 
     def get(self, path: str, **parameters: str) -> HttpAnswer:
         """Send a GET request on a new connection."""
@@ -147,7 +162,7 @@ class System(ABC):
 
     def write_target(self) -> Target:
         """Target of the load generator."""
-        return Target(HOST, self.port, f"/write?db={self.database}")
+        return Target(self.host, self.port, f"/write?db={self.database}")
 
     @abstractmethod
     def create_database(self) -> None:
@@ -241,22 +256,28 @@ class Dsdb(InfluxApi):
     flush_after = "2s"
     """Age at which rows are written out."""
 
-    def __init__(self, root: Path, database: str = "benchmark") -> None:
-        super().__init__(root, database)
+    def __init__(self, root: Path, database: str = "benchmark", host: str = HOST) -> None:
+        super().__init__(root, database, host)
         compile_modules()
+        self.daemon = Daemon(root, host, self.port)
+        """The addresses of the node, the nodes that it joins, and additional settings."""
+
+    def _command(self) -> list[str]:
         settings = {
-            "data": [
-                "query-log-enabled = false",
-                f'cache-snapshot-write-cold-duration = "{self.flush_after}"',
-                'compact-full-write-cold-duration = "2s"',
-            ],
+            "data": ["query-log-enabled = false"],
             "http": ["log-enabled = false"],
             "cluster": ['write-timeout = "60s"'],
         }
-        self._daemon = Daemon(root, HOST, self.port, settings=settings)
-
-    def _command(self) -> list[str]:
-        return [str(DSDBD), "-config", str(self._daemon.write_config())]
+        if self.flushes_early:
+            settings["data"] += [
+                f'cache-snapshot-write-cold-duration = "{self.flush_after}"',
+                'compact-full-write-cold-duration = "2s"',
+            ]
+        for section, lines in self.daemon.settings.items():
+            settings.setdefault(section, []).extend(lines)
+        config = dataclasses.replace(self.daemon, settings=settings).write_config()
+        join = ["-join", ",".join(self.daemon.join)] if self.daemon.join else []
+        return [str(DSDBD), "-config", str(config), *join]
 
     def _ready(self) -> bool:
         return self.get("/ready").status == 200
@@ -284,9 +305,10 @@ class Influxdb(InfluxApi):
 
     def _command(self) -> list[str]:
         path = self.root / "influxd.conf"
+        early = 'cache-snapshot-write-cold-duration = "2s"\ncompact-full-write-cold-duration = "2s"'
         path.write_text(
             f"""reporting-disabled = true
-bind-address = "{HOST}:0"
+bind-address = "{self.host}:0"
 [meta]
 dir = "{self.root}/meta"
 [data]
@@ -295,14 +317,13 @@ wal-dir = "{self.root}/wal"
 wal-fsync-delay = "0s"
 query-log-enabled = false
 cache-max-memory-size = 0
-cache-snapshot-write-cold-duration = "2s"
-compact-full-write-cold-duration = "2s"
+{early if self.flushes_early else ""}
 max-series-per-database = 0
 max-values-per-tag = 0
 [coordinator]
 write-timeout = "60s"
 [http]
-bind-address = "{HOST}:{self.port}"
+bind-address = "{self.host}:{self.port}"
 log-enabled = false
 [monitor]
 store-enabled = false
@@ -350,7 +371,7 @@ class VictoriaMetrics(System):
         return [
             str(self.program),
             f"-storageDataPath={self.root}/data",
-            f"-httpListenAddr={HOST}:{self.port}",
+            f"-httpListenAddr={self.host}:{self.port}",
             "-retentionPeriod=100y",
             "-search.latencyOffset=0s",
             "-search.maxUniqueTimeseries=200000000",

@@ -1,0 +1,1 @@
+"""The live benchmark: dashboards refresh while agents write."""
