@@ -19,7 +19,7 @@ from dsdbd.model.columns import Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
-from dsdbd.query.time_zones import SECOND_NS, bucket_bounds, zone_offsets
+from dsdbd.query.time_zones import SECOND_NS, bucket_bounds, uniform_offset, zone_offsets
 
 
 class Lit(msgspec.Struct, tag="lit", array_like=True, frozen=True):
@@ -286,9 +286,10 @@ class SelectPlan(msgspec.Struct, frozen=True):
 
     def bucket_start(self, time_ns: int) -> int:
         """Start of the GROUP BY time bucket of a time."""
-        if self.timezone:
+        offset_ns = uniform_offset(time_ns, time_ns, self.interval_ns, self.offset_ns, self.timezone)
+        if offset_ns is None:
             return int(self.bucket_bounds(np.array([time_ns]))[0][0])
-        return (time_ns - self.offset_ns) // self.interval_ns * self.interval_ns + self.offset_ns
+        return (time_ns - offset_ns) // self.interval_ns * self.interval_ns + offset_ns
 
     def bucket_bounds(self, times_ns: Int64s) -> tuple[Int64s, Int64s]:
         """Start and exclusive end of the GROUP BY time bucket of each time; int64[n] each."""

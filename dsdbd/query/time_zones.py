@@ -6,6 +6,7 @@ halving the step where two samples differ, for a block of years at a time; block
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 from typing import Any
@@ -23,6 +24,7 @@ _STEP_S = 3 * 86_400
 """Distance of the samples: no zone has changed its offset and changed it back within so short a time."""
 _CACHED_BLOCKS = 1024
 _CANDIDATES = 4096
+_INT64_LIMIT = 1 << 63
 
 
 def _offset_s(zone: ZoneInfo, time_s: int) -> int:
@@ -65,6 +67,33 @@ def _offset_changes(name: str, low_s: int, high_s: int) -> tuple[Int64s, Int64s]
         times += more_times
         offsets += more_offsets
     return np.array(times, dtype=np.int64), np.array(offsets, dtype=np.int64)
+
+
+def _offset_spans(name: str, first_ns: int, last_ns: int) -> list[tuple[int, int]]:
+    """Split a time range at the changes of the UTC offset, and return the first time and the offset of each part."""
+    first_s, last_s = first_ns // SECOND_NS, last_ns // SECOND_NS
+    spans: list[tuple[int, int]] = []
+    for number in range(first_s // _BLOCK_S, last_s // _BLOCK_S + 1):
+        times, offsets = _offset_changes_of_block(name, number)
+        for index in range(max(bisect_right(times, first_s) - 1, 0), bisect_right(times, last_s)):
+            if not spans or spans[-1][1] != offsets[index] * SECOND_NS:
+                spans.append((max(times[index] * SECOND_NS, first_ns), offsets[index] * SECOND_NS))
+    return spans
+
+
+def uniform_offset(first_ns: int, last_ns: int, interval_ns: int, offset_ns: int, name: str) -> int | None:
+    """Return the offset of the UTC buckets that equal the local buckets of all times from ``first_ns`` to ``last_ns``.
+
+    Return None if the UTC offset changes in or near the range, so that the buckets can differ in length.
+    """
+    if not name:
+        return offset_ns
+    # The bucket of a time depends on the UTC offsets from the start of the previous bucket to its own end.
+    low_ns, high_ns = first_ns - 2 * interval_ns, last_ns + interval_ns
+    if low_ns < -_INT64_LIMIT or high_ns >= _INT64_LIMIT:
+        return None
+    spans = _offset_spans(name, low_ns, high_ns)
+    return (offset_ns - spans[0][1]) % interval_ns if len(spans) == 1 else None
 
 
 def zone_offsets(name: str, times_ns: Int64s) -> Int64s:
@@ -115,6 +144,40 @@ def bucket_bounds(
     return starts, ends
 
 
+def bucket_boundaries(
+    first_ns: int, last_ns: int, interval_ns: int, offset_ns: int, name: str, *, ascending: bool = True
+) -> tuple[Int64s, Int64s]:
+    """Return the times from ``first_ns`` to ``last_ns`` at which the bucket changes, and the bucket from each time on.
+
+    The result is two int64 arrays, ``edges`` and ``buckets``. ``edges`` ascends strictly and starts with ``first_ns``.
+    A time ``t`` with ``edges[i] <= t < edges[i + 1]`` is in the bucket that starts at ``buckets[i]``, as computed by
+    ``bucket_bounds``. Where a clock is set back, a bucket can differ from its edge and can occur a second time.
+
+    The cost is proportional to the number of intervals in the range, which the caller must limit.
+    """
+    spans = _offset_spans(name, first_ns, last_ns) if name else [(first_ns, 0)]
+    ends_ns = [start_ns for start_ns, _ in spans[1:]] + [last_ns + 1]
+    # The bucket can change only where the UTC offset changes or the local time is a multiple of the interval.
+    parts: list[Int64s] = []
+    for (start_ns, zone_ns), end_ns in zip(spans, ends_ns, strict=True):
+        next_ns = start_ns + interval_ns - (start_ns + zone_ns - offset_ns) % interval_ns
+        parts += [np.array([start_ns], dtype=np.int64), _steps(next_ns, end_ns - 1, interval_ns)]
+    edges = np.concatenate(parts)
+    buckets, _ = bucket_bounds(edges, interval_ns, offset_ns, name, ascending=ascending)
+    changed = np.append(True, buckets[1:] != buckets[:-1])
+    return edges[changed], buckets[changed]
+
+
+def _steps(first_ns: int, last_ns: int, step_ns: int) -> Int64s:
+    """Return the times ``first_ns + i * step_ns`` up to ``last_ns``.
+
+    ``np.arange`` computes its length in floating point, which can drop the last time of a range of over 104 days.
+    """
+    if first_ns > last_ns:
+        return np.zeros(0, dtype=np.int64)
+    return first_ns + np.arange((last_ns - first_ns) // step_ns + 1, dtype=np.int64) * step_ns
+
+
 def _local_bucket_bounds(times: Int64s, interval_ns: int, offset_ns: int, name: str) -> tuple[Int64s, Int64s]:
     zone = zone_offsets(name, times)
     into = (times + zone - offset_ns) % interval_ns
@@ -130,9 +193,11 @@ def _local_bucket_bounds(times: Int64s, interval_ns: int, offset_ns: int, name: 
 
 
 def list_bucket_starts(first_ns: int, last_ns: int, interval_ns: int, name: str) -> Int64s:
-    """Starts of the buckets from ``first_ns``, which is one, up to ``last_ns``; int64."""
-    if not name:
-        return np.arange(first_ns, last_ns + 1, interval_ns, dtype=np.int64)
+    """Return the starts of the buckets from the bucket that starts at ``first_ns`` up to ``last_ns``; int64."""
+    if first_ns > last_ns:
+        return np.zeros(0, dtype=np.int64)
+    if uniform_offset(first_ns, last_ns, interval_ns, 0, name) is not None:
+        return _steps(first_ns, last_ns, interval_ns)
     parts: list[Int64s] = []
     at = first_ns
     offset = int(zone_offsets(name, np.array([at]))[0])
@@ -150,7 +215,7 @@ def list_bucket_starts(first_ns: int, last_ns: int, interval_ns: int, name: str)
         at, moved = int(starts[place + 1]), offset - int(offsets[place])
         at += moved if abs(moved) < interval_ns else 0
         offset = int(offsets[place])
-    every: Int64s = np.concatenate([np.zeros(0, dtype=np.int64), *parts])
+    every: Int64s = np.concatenate(parts)
     return every[: int(np.searchsorted(every, last_ns, side="right"))]
 
 

@@ -8,7 +8,7 @@ import numpy as np
 from dsdbd.model.columns import Bools, Column, Int32s, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.query.execution.aggregate_state import AggregateStates, edge_rows, fold_states, segment_states
-from dsdbd.query.execution.bucket_starts import find_bucket_starts
+from dsdbd.query.execution.bucket_starts import split_into_buckets
 from dsdbd.query.execution.scan import ScannedRows
 from dsdbd.query.functions import selectors
 from dsdbd.query.functions.aggregates import POINT_ORDER_MATTERS, partial_form, select_rows, selection_criteria
@@ -96,22 +96,9 @@ def _segments(plan: SelectPlan, rows: ScannedRows) -> _Segments:
     if not plan.interval_ns:
         bucket = np.zeros(len(rows.run_starts), dtype=np.int64)
         return _Segments(rows.run_starts, rows.run_series, rows.run_group, bucket)
-    if plan.timezone:
-        number, _ = plan.bucket_bounds(rows.time_ns)
-    else:
-        starts_found = find_bucket_starts(rows.time_ns, rows.run_starts, plan.interval_ns, plan.offset_ns)
-        if starts_found is not None:
-            starts, run, bucket = starts_found
-            return _Segments(starts, rows.run_series[run], rows.run_group[run], bucket)
-        number = (rows.time_ns - plan.offset_ns) // plan.interval_ns
-    changed = np.empty(len(number), dtype=np.bool_)
-    np.not_equal(number[1:], number[:-1], out=changed[1:])
-    changed[rows.run_starts] = True
-    starts = np.flatnonzero(changed)
-    run = np.searchsorted(rows.run_starts, starts, side="right") - 1
-    bucket = number[starts]
-    if not plan.timezone:
-        bucket = bucket * plan.interval_ns + plan.offset_ns
+    starts, run, bucket = split_into_buckets(
+        rows.time_ns, rows.run_starts, plan.interval_ns, plan.offset_ns, plan.timezone, ascending=plan.ascending
+    )
     return _Segments(starts, rows.run_series[run], rows.run_group[run], bucket)
 
 

@@ -1,10 +1,11 @@
-"""Finds the rows at which GROUP BY time buckets begin, without dividing every time by the interval."""
+"""Finds the rows at which GROUP BY time buckets start. Large buckets are found by a search instead of row by row."""
 
 from __future__ import annotations
 
 import numpy as np
 
 from dsdbd.model.columns import Int64s
+from dsdbd.query.time_zones import bucket_boundaries, bucket_bounds, uniform_offset
 
 _MIN_ROWS_PER_BUCKET = 16
 """Mean number of rows per bucket from which a search for its first row is faster than dividing every time."""
@@ -13,27 +14,93 @@ _MIN_ROWS = 2_048
 _CORRECTIONS = 2
 """Largest error of an estimated position, in rows; points usually come at regular intervals. Others are searched."""
 
+BucketStarts = tuple[Int64s, Int64s, Int64s]
+"""The first row, the run and the start time of every non-empty bucket of every run, in row order; int64[s] each."""
 
-def find_bucket_starts(
-    times: Int64s, run_starts: Int64s, interval_ns: int, offset_ns: int
-) -> tuple[Int64s, Int64s, Int64s] | None:
-    """First row, run and start time of every non-empty bucket of every run, in row order; int64[s] each.
 
-    ``times``: int64[n], ascending within each run. ``run_starts``: int64[r], first rows of the runs, none of which is
-    empty. None if buckets have few rows.
+def split_into_buckets(
+    times: Int64s, run_starts: Int64s, interval_ns: int, offset_ns: int, zone: str = "", *, ascending: bool = True
+) -> BucketStarts:
+    """Split each run of rows at the boundaries of the time buckets.
+
+    Args:
+        times: The timestamps of the rows, ascending within each run.
+        run_starts: The first row of each run. No run is empty.
+        interval_ns: The interval of ``GROUP BY time``.
+        offset_ns: The offset of ``GROUP BY time``.
+        zone: The time zone of ``tz()``, or "" for UTC.
+        ascending: The order of the result, which affects the buckets where a clock is set back.
+
     """
+    if zone and len(times):
+        first, last = times[run_starts], times[np.append(run_starts[1:], len(times)) - 1]
+        first_ns, last_ns = int(first.min()), int(last.max())
+        uniform_ns = uniform_offset(first_ns, last_ns, interval_ns, offset_ns, zone)
+        if uniform_ns is not None:
+            return split_into_buckets(times, run_starts, interval_ns, uniform_ns)
+        if (last_ns - first_ns) // interval_ns >= len(times):  # more intervals than rows
+            bucket_of_row, _ = bucket_bounds(times, interval_ns, offset_ns, zone, ascending=ascending)
+            return _split_at_changes(bucket_of_row, run_starts)
+        edges, buckets = bucket_boundaries(first_ns, last_ns, interval_ns, offset_ns, zone, ascending=ascending)
+        starts, run, number = _split_at_edges(times, run_starts, edges)
+        # Where a clock is set back, a bucket can occur twice with no rows in between.
+        bucket = buckets[number]
+        is_new = np.append(True, (bucket[1:] != bucket[:-1]) | (run[1:] != run[:-1]))
+        return starts[is_new], run[is_new], bucket[is_new]
+    found = find_bucket_starts(times, run_starts, interval_ns, offset_ns)
+    if found is not None:
+        return found
+    starts, run, number = _split_at_changes((times - offset_ns) // interval_ns, run_starts)
+    return starts, run, number * interval_ns + offset_ns
+
+
+def _split_at_changes(numbers: Int64s, run_starts: Int64s) -> BucketStarts:
+    """Split the runs wherever the bucket number of a row differs from the previous row's."""
+    changed = np.empty(len(numbers), dtype=np.bool_)
+    np.not_equal(numbers[1:], numbers[:-1], out=changed[1:])
+    changed[run_starts] = True
+    starts = np.flatnonzero(changed)
+    return starts, np.searchsorted(run_starts, starts, side="right") - 1, numbers[starts]
+
+
+def _split_at_edges(times: Int64s, run_starts: Int64s, edges: Int64s) -> BucketStarts:
+    """Split the runs at sorted times that cover all rows. The third array holds indexes into ``edges``."""
+    if len(times) >= _MIN_ROWS:
+        ends = np.append(run_starts[1:], len(times))
+        lowest = np.searchsorted(edges, times[run_starts], side="right") - 1
+        counts = np.searchsorted(edges, times[ends - 1], side="right") - lowest
+        if int(counts.sum()) * _MIN_ROWS_PER_BUCKET <= len(times):
+            run, number = _list_buckets(lowest, counts)
+            if (found := _search(times, run_starts, ends, run, edges[number], number)) is not None:
+                return found
+    return _split_at_changes(np.searchsorted(edges, times, side="right") - 1, run_starts)
+
+
+def find_bucket_starts(times: Int64s, run_starts: Int64s, interval_ns: int, offset_ns: int) -> BucketStarts | None:
+    """Search for the first rows of buckets of equal length. Return None if the buckets have too few rows for that."""
     if len(times) < _MIN_ROWS:
         return None
     ends = np.append(run_starts[1:], len(times))
-    first, last = times[run_starts], times[ends - 1]
-    lowest = (first - offset_ns) // interval_ns
-    counts = (last - offset_ns) // interval_ns - lowest + 1
-    total = int(counts.sum())
-    if total * _MIN_ROWS_PER_BUCKET > len(times) or int(counts.min()) < 1:
+    lowest = (times[run_starts] - offset_ns) // interval_ns
+    counts = (times[ends - 1] - offset_ns) // interval_ns - lowest + 1
+    if int(counts.sum()) * _MIN_ROWS_PER_BUCKET > len(times) or int(counts.min()) < 1:
         return None
-    run = np.repeat(np.arange(len(run_starts)), counts)
-    step = np.arange(total) - np.repeat(np.cumsum(counts) - counts, counts)
-    edge = (lowest[run] + step) * interval_ns + offset_ns
+    run, number = _list_buckets(lowest, counts)
+    edge = number * interval_ns + offset_ns
+    return _search(times, run_starts, ends, run, edge, edge)
+
+
+def _list_buckets(lowest: Int64s, counts: Int64s) -> tuple[Int64s, Int64s]:
+    """Return the run and the number of every bucket, given the lowest number and the bucket count of each run."""
+    run = np.repeat(np.arange(len(counts)), counts)
+    return run, np.arange(len(run)) + (lowest - (np.cumsum(counts) - counts))[run]
+
+
+def _search(
+    times: Int64s, run_starts: Int64s, ends: Int64s, run: Int64s, edge: Int64s, label: Int64s
+) -> BucketStarts | None:
+    """Find the first row at or after each ``edge`` in its ``run``. The result omits empty buckets."""
+    first, last = times[run_starts], times[ends - 1]
     begin, end = run_starts[run], ends[run]
     # In floats, which cannot overflow; that they are not exact matters no more than an irregular time.
     origin = first.astype(np.float64)
@@ -50,7 +117,7 @@ def find_bucket_starts(
             return None  # a bucket that begins before the earliest possible time
     # An empty bucket begins at the same row as the next one.
     filled = np.append(at[1:] != at[:-1], True)
-    return at[filled], run[filled], edge[filled]
+    return at[filled], run[filled], label[filled]
 
 
 def _first_rows(times: Int64s, low: Int64s, high: Int64s, edge: Int64s) -> Int64s:

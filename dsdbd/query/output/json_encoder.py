@@ -222,7 +222,7 @@ def _encode_columns(rows: _SeriesOfRows, unit_ns: int | None) -> Iterator[bytes]
 
 def _row_writer(rows: _SeriesOfRows, unit_ns: int | None) -> Callable[[Any, int, int, int], tuple[bytes, int]]:
     """Writes rows, each with its separator behind it, and returns the row behind the last; see ``RowWriter.write``."""
-    if _compiled is not None and not rows.timezone:
+    if _compiled is not None and (unit_ns is not None or not rows.timezone):
         columns = buffers_of(rows.data, rows.time_column, unit_ns)
         if columns is not None:
             return _compiled(columns).write
