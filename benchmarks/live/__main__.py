@@ -90,8 +90,8 @@ def _load_and_measure(run: Run, layouts: list[Layout], rounds: int) -> list[str]
                 continue
             try:
                 step(layout)
-            except (ServerFailed, OSError) as error:
-                failures[layout.name] = f"{layout.name}: {error or type(error).__name__}"
+            except (ServerFailed, OSError, AssertionError) as error:  # wait_until raises AssertionError
+                failures[layout.name] = f"{layout.name}: {str(error) or type(error).__name__}"
                 print_progress(f"FAILED: {failures[layout.name]}")
     return list(failures.values())
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from benchmarks._cluster import DATABASE, WRITE_PATH, create_database
+from benchmarks._program import print_progress
 from benchmarks.tsbs.systems import Dsdb, Influxdb, System, VictoriaMetrics
 from tests.live.daemons import wait_until
 
@@ -102,14 +103,17 @@ class Deployment:
     def __enter__(self) -> Deployment:
         try:
             self._start()
-        except BaseException:
-            self.__exit__()
+        except BaseException as error:
+            self.__exit__(type(error), error, None)
             raise
         return self
 
-    def __exit__(self, *exception: object) -> None:
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         for server in self.servers:
             server.kill()
+        if isinstance(error, Exception):  # The logs are deleted at the end of the run.
+            for server in self.servers:
+                print_progress(f"{server.log_path} ends with:\n{server.log_end()}")
 
     def _start(self) -> None:
         # A restarted node is ready only when a majority runs, so launch all nodes before waiting for any.

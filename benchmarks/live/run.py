@@ -6,7 +6,7 @@ import functools
 import json
 import shutil
 import statistics
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -76,7 +76,7 @@ class Run:
             return
         print_progress(f"{layout.name}: loading the history")
         root = plan.scratch / f"loading-{layout.name}"
-        with Deployment(layout, root, plan.host, is_loading=True) as deployment:
+        with Deployment(replace(layout, secured=False), root, plan.host, is_loading=True) as deployment:
             deployment.create_database()
             Traffic(deployment, plan.fleet).write(self._history, connections=2)
             deployment.settle_and_stop()
