@@ -60,7 +60,7 @@ reference: setup ## the whole table and random statements beside an influxd: mak
 
 # Without SEED, every run uses new seeds.
 soak: setup      ## test the manual on the package, then search for bugs with random tests: make soak MINUTES=30
-	$(BIN)/pytest -x tests/packaging/manual/full.py; manual=$$?; \
+	$(BIN)/pytest -x tests/packaging/manual/full.py tests/packaging/manual/nodes_per_host.py; manual=$$?; \
 	$(BIN)/python -m tests.soak --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) && exit $$manual
 
 # SEED chooses the faults. Needs root, iproute2 and iptables. docs/fault-campaign.md says what is done and checked.

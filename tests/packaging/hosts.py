@@ -81,7 +81,9 @@ mount -t tmpfs tmpfs /sys/fs/cgroup
 mkdir /sys/fs/cgroup/systemd
 mount -t tmpfs tmpfs /sys/fs/cgroup/systemd
 for group in . init.scope system.slice system.slice/dsdb.service system.slice/dsdb-directories.service \\
-    system.slice/systemd-journald.service; do
+    system.slice/systemd-journald.service system.slice/system-dsdb.slice \\
+    system.slice/system-dsdb.slice/dsdb@1.service 'system.slice/system-dsdb\\x2ddirectories.slice' \\
+    'system.slice/system-dsdb\\x2ddirectories.slice/dsdb-directories@1.service'; do
     mkdir -p "/sys/fs/cgroup/systemd/$group"
     ln -s /dev/null "/sys/fs/cgroup/systemd/$group/cgroup.procs"
 done

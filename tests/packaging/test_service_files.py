@@ -12,6 +12,7 @@ import pytest
 
 PACKAGING = Path(__file__).resolve().parents[2] / "packaging"
 UNIT = PACKAGING / "systemd" / "dsdb.service"
+TEMPLATE = PACKAGING / "systemd" / "dsdb@.service"
 SHELL_SCRIPTS = [
     *(PACKAGING / path for path in ("init.d/dsdb", "deb/build.sh", "deb/postinst", "deb/prerm", "deb/postrm")),
     PACKAGING.parent / ".ci" / "run",
@@ -29,10 +30,11 @@ def run(*command: str | Path, **options: object) -> subprocess.CompletedProcess[
 
 @pytest.mark.debian
 @needs["systemd-analyze"]
-def test_systemd_accepts_the_unit(tmp_path: Path) -> None:
+@pytest.mark.parametrize("name", ["dsdb.service", "dsdb@1.service", "dsdb-directories@1.service"])
+def test_systemd_accepts_the_unit(tmp_path: Path, name: str) -> None:
     # systemd-analyze refuses a unit whose program does not exist, so the unit is checked with another program.
-    unit = tmp_path / "dsdb.service"
-    unit.write_text(UNIT.read_text().replace("/usr/bin/dsdbd", "/bin/true"))
+    unit = tmp_path / name
+    unit.write_text(UNIT.with_name(name.replace("@1", "@")).read_text().replace("/usr/bin/dsdbd", "/bin/true"))
     result = run("systemd-analyze", "verify", "--man=no", "--recursive-errors=one", unit)
     complaints = [line for line in (result.stdout + result.stderr).splitlines() if "dsdb" in line]
     assert (result.returncode, complaints) == (0, [])
@@ -46,6 +48,17 @@ def test_the_daemon_is_confined() -> None:
     assert level, result.stdout + result.stderr
     assert float(level[1]) <= 3.0
     assert result.returncode == 0
+
+
+def test_the_template_differs_from_the_unit_only_in_its_files_and_its_zone() -> None:
+    def settings(text: str) -> list[str]:
+        return [line for line in text.splitlines() if line and not line.startswith(("#", "Description="))]
+
+    expected = re.sub(r"(/etc/default|/etc/dsdb|/var/log/dsdb)/dsdb", r"\g<0>-%i", UNIT.read_text())
+    expected = expected.replace("dsdb-directories.service", "dsdb-directories@%i.service")
+    found = settings(TEMPLATE.read_text())
+    found.remove("Environment=DSDB_CLUSTER_ZONE=%H")
+    assert found == settings(expected)
 
 
 def test_systemd_does_not_restart_after_permanent_errors() -> None:
