@@ -57,7 +57,7 @@ from dsdbd.query.plan.subqueries import NestedPlan, has_subqueries
 from dsdbd.query.plan.subquery_scope import read_range, subquery_source
 from dsdbd.query.schema import MeasurementSchema, decode_schema, encode_schema, merge_schemas, shard_schema
 from dsdbd.query.shard_reader import ShardReader
-from dsdbd.query.show.statements import Listing, add_listing, new_listing, show_finish, show_partial, show_rows
+from dsdbd.query.show.statements import Listing, show_finish, show_partial
 from dsdbd.query.tables.long_strings import within_text_limit
 from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows, in_any_order
 
@@ -98,7 +98,6 @@ __all__ = [
     "TooManyRows",
     "TypedPlans",
     "ValueDeletion",
-    "add_listing",
     "decode_batches",
     "decode_partial",
     "decode_plan",
@@ -118,7 +117,6 @@ __all__ = [
     "in_any_order",
     "merge",
     "merge_schemas",
-    "new_listing",
     "paginate",
     "pin_fields",
     "plan_by_types",
@@ -138,7 +136,6 @@ __all__ = [
     "shard_schema",
     "show_finish",
     "show_partial",
-    "show_rows",
     "sources_of",
     "states_of_few",
     "subquery_shards",

@@ -13,11 +13,14 @@ So the newest value wins in whatever order writes arrive, and replicas can compa
 deletion is a tombstone with a version: it hides older rows from scans at once, whenever they arrive, and flushes and
 merges leave them out.
 
+SHOW reads the ``live_catalog``, which lists the fields and series that currently have points.
+
 A catalog only grows. To release series, shards move to a new catalog (``index_release``, ``shard.generations``).
 
 A damaged file stops no start: it is moved to ``corrupt/`` beside it and named in ``/health``, and the rest is served.
 """
 
+from dsdbd.storage.live_catalog.reader import CatalogReader
 from dsdbd.storage.reading.settled_rows import SettledRows
 from dsdbd.storage.reading.shard_set import ShardSet
 from dsdbd.storage.reading.value_cache import ShardSpan
@@ -28,6 +31,7 @@ from dsdbd.storage.store import Store
 from dsdbd.storage.wal.format import Record, RecordKind
 
 __all__ = [
+    "CatalogReader",
     "Record",
     "RecordKind",
     "Replica",

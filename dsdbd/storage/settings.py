@@ -24,6 +24,7 @@ _BUDGET_PARTS = {
     "read_cache_bytes": (Share.CACHES, 0.45),
     "value_cache_bytes": (Share.CACHES, 0.15),
     "measurement_cache_bytes": (Share.CACHES, 0.1),
+    "live_catalog_bytes": (Share.CACHES, 0.05),
     # Each of up to eight query threads holds a few pieces.
     "piece_bytes": (Share.QUERIES, 1 / 24),
 }
@@ -60,6 +61,7 @@ class StoreSettings(msgspec.Struct, frozen=True):
     ``key_cache_bytes``: series keys whose numbers are cached, because they are written often.
     ``value_cache_bytes``, ``measurement_cache_bytes``: sizes of the ValueCache and the MeasurementCache. The default
     ValueCache holds about seven million values; a household collects three million in ten years.
+    ``live_catalog_bytes``: the lists of measurements, fields, tag values and series that SHOW reads.
     ``piece_bytes``: decoded rows that a scan reads from a segment at a time.
     ``row_group_bytes``: decoded numbers, and decoded strings, of a new row group. A single row may exceed it.
     ``portion_values``: values of shared segments that a flush, a compaction or a digest processes at a time.
@@ -85,6 +87,7 @@ class StoreSettings(msgspec.Struct, frozen=True):
     key_cache_bytes: int = 128 << 20
     value_cache_bytes: int = 128 << 20
     measurement_cache_bytes: int = 64 << 20
+    live_catalog_bytes: int = 64 << 20
     piece_bytes: int = 64 << 20
     row_group_bytes: int = 32 << 20
     portion_values: int = 1 << 20

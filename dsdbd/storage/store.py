@@ -22,6 +22,7 @@ from dsdbd.storage.background.warmup import Warmup
 from dsdbd.storage.blocks.tombstone import Tombstone, encode_tombstones
 from dsdbd.storage.catalog.sample_values import number_ahead
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
+from dsdbd.storage.live_catalog.cache import LiveCatalogs
 from dsdbd.storage.path_names import escape_name
 from dsdbd.storage.problems import Problems, quarantined_in
 from dsdbd.storage.reading.measurement_cache import MeasurementCache
@@ -99,6 +100,7 @@ class Store:
         self._lock = threading.Lock()
         self._shards: dict[int, Shard] = {}
         self.measurement_cache = MeasurementCache(settings)
+        self.live_catalogs = LiveCatalogs(settings.live_catalog_bytes)
         self._problems = Problems(_MAX_PROBLEMS)
         self.index = StoreIndex(settings, self.shards, self.shard, self._move, self.measurement_cache)
         self._resources = ShardResources(
@@ -182,7 +184,7 @@ class Store:
         memory.track(Share.ROWS, lambda: self._flusher.head_bytes + self._commits.queue_bytes)
         memory.track(Share.COMPACTION, lambda: self._flusher.working_bytes + self._compactor.working_bytes)
         memory.on_pressure(self._flusher.flush_early)
-        for cache in (self._cache, self.measurement_cache, self.measurement_cache.values):
+        for cache in (self._cache, self.measurement_cache, self.measurement_cache.values, self.live_catalogs):
             memory.track(Share.CACHES, cache.size_bytes)
             memory.on_pressure(cache.shrink)
         memory.track(Share.CACHES, self._digest_bytes)

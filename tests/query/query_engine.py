@@ -152,7 +152,7 @@ def run_query(text: str, nodes: Sequence[Sequence[ShardReader]], now_ns: int) ->
 
 def run_statement(statement: Statement, nodes: Sequence[Sequence[ShardReader]], now_ns: int) -> list[SeriesRows]:
     if not isinstance(statement, Select):
-        parts = [show_partial(statement, node, now_ns, lambda: False) for node in nodes]
+        parts = [show_partial(statement, node, now_ns, lambda: False).encode() for node in nodes]
         return list(iterate_series(show_finish(statement, parts)))
     select = qualify_sources(statement, "d", lambda _: "autogen")
     schema = merge_schemas([decode_schema(encode_schema(shard_schema(shards))) for shards in nodes])

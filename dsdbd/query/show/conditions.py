@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 import numpy as np
@@ -18,6 +18,7 @@ from dsdbd.model.predicate import AllOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.query.plan.conditions import tags_only_predicate
 from dsdbd.query.shard_reader import ShardReader
+from dsdbd.storage import CatalogReader
 
 _EQUALITIES = ("=", "!=", "=~", "!~")
 KEY, MATCH = "k", "m"
@@ -54,6 +55,15 @@ def series_to_count(
         return reader.series(measurement, _predicate(condition, measurement, comparison))
     every = reader.series(measurement, AllOf(()))
     return take_series(every, np.flatnonzero(_mask(condition, every, reader)))
+
+
+def matching_tags(
+    reader: ShardReader, measurement: str, predicate: TagPredicate, accepts: Callable[[str], bool]
+) -> Iterable[SeriesSet]:
+    """Return the matching series in sets that can overlap. They can lack series keys and unaccepted tags."""
+    if isinstance(reader, CatalogReader):
+        return reader.tags(measurement, predicate, accepts)
+    return [reader.series(measurement, predicate)]
 
 
 def take_series(series: SeriesSet, rows: Any) -> SeriesSet:
@@ -192,7 +202,9 @@ def measurement_facts(condition: ast.Expr, reader: ShardReader, measurement: str
         assert isinstance(comparison.lhs, ast.VarRef)
         key = comparison.lhs.name
         if key in keys:
-            matches = len(reader.series(measurement, _value_predicate(key, comparison.rhs))) > 0
+            matches = any(
+                map(len, matching_tags(reader, measurement, _value_predicate(key, comparison.rhs), key.__eq__))
+            )
             facts[str(number)] = [KEY, MATCH] if matches else [KEY]
     return facts
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
+from types import MappingProxyType
 from typing import Any, TypeAlias
 
 import msgspec
@@ -19,87 +20,91 @@ from dsdbd.model.string_dictionary import StringDictionary
 from dsdbd.storage.index.series_index import SeriesIndex
 from dsdbd.system import query_memory
 
-_MAX_PLAIN_LIST = 256
-"""Up to this many strings travel as a list, more as a compressed Arrow stream."""
+_MAX_PLAIN_LIST = 4_096
+"""Up to this many strings are sent as a list; more are sent as a compressed Arrow stream."""
+_STRING_BYTES = 64
+"""The estimated memory of a string in a list."""
+_SET_BYTES = 32 << 10
+"""Merging the series of a measurement takes as long as merging this many bytes of strings."""
 _BATCH = 1 << 16
 _Packed: TypeAlias = list[str] | bytes
 Texts: TypeAlias = Any
 """Strings: a list where they are few, because Arrow's calls would take longer, else an Arrow ``large_string`` array."""
+Groups: TypeAlias = Mapping[str, Texts]
+_NO_GROUPS: Groups = MappingProxyType({})
 
 
 class NameListing:
-    """Distinct strings by measurement and group; a measurement may have no group.
+    """Distinct strings by measurement and group; a measurement can have no group.
 
-    Groups are tag keys (with values), field keys (with types), or one group without a name for series keys or tag keys.
+    Groups are tag keys (with values), field keys (with types), or one unnamed group of series keys or tag keys. The
+    listing never modifies the mappings and lists that are added to it.
     """
 
-    def __init__(self) -> None:
-        self._found: dict[str, dict[str, list[Texts]]] = {}
+    def __init__(self, limit: int = 0) -> None:
+        """``limit``: only this many strings of each measurement are needed, or all of them if it is 0."""
+        self._limit = limit
+        self._first: dict[str, Groups] = {}
+        self._later: dict[str, list[Groups]] = {}
         self._size_bytes = 0
 
-    def add(self, name: str, groups: Mapping[str, Texts]) -> None:
+    def add(self, name: str, groups: Groups) -> None:
         """Add distinct strings to the groups of a measurement."""
-        found = self._found.setdefault(name, {})
-        for group, texts in groups.items():
-            if len(texts):
-                found.setdefault(group, []).append(texts)
-                self._size_bytes += 0 if isinstance(texts, list) else texts.nbytes
-        query_memory.reserve(self._size_bytes)
+        if self._first.setdefault(name, groups) is not groups:
+            self._later.setdefault(name, []).append(groups)
+        for texts in groups.values():
+            self._size_bytes += _STRING_BYTES * len(texts) if type(texts) is list else texts.nbytes
+        if self._size_bytes > query_memory.UNCOUNTED_BYTES:
+            query_memory.reserve(self._size_bytes)
 
     def add_names(self, names: Iterable[str]) -> None:
         """Add measurements without groups."""
-        for name in names:
-            self._found.setdefault(name, {})
+        self._first = dict.fromkeys(names, _NO_GROUPS) | self._first
+
+    def merge(self, other: NameListing | bytes) -> None:
+        """Add another listing, which can be encoded. Raises CorruptData."""
+        if isinstance(other, NameListing):
+            parts = [(name, groups) for name, later in other._later.items() for groups in later]
+            found: Mapping[str, Groups] = other._first
+        else:
+            parts, found = [], _decoded(other, dict[str, dict[str, _Packed]])
+        self.add_names([name for name, groups in found.items() if not groups])
+        for name, groups in (*found.items(), *parts):
+            if groups:
+                self.add(name, {group: _unpacked_texts(texts) for group, texts in groups.items()})
+
+    def size_bytes(self) -> int:
+        """Return the approximate memory of the listing."""
+        return self._size_bytes + _STRING_BYTES * len(self._first)
 
     def names(self) -> list[str]:
-        """Measurements, sorted."""
-        return sorted(self._found)
+        """Return the sorted measurement names."""
+        return sorted(self._first)
 
-    def groups(self, name: str) -> list[str]:
-        """Groups of a measurement, sorted."""
-        return sorted(self._found[name])
+    def groups(self, name: str) -> Groups:
+        """Return the distinct strings in each group of a measurement, unordered. A group can be empty."""
+        if name in self._later:
+            parts: dict[str, list[Texts]] = {}
+            for groups in (self._first[name], *self._later.pop(name)):
+                for group, texts in groups.items():
+                    parts.setdefault(group, []).append(texts)
+            self._first[name] = {group: distinct_texts(texts) for group, texts in parts.items()}
+        return self._first[name]
 
-    def listed(self, name: str) -> dict[str, list[str]]:
-        """All groups of a measurement as lists, for small groups."""
-        return {group: as_list(self.texts(name, group)) for group in self.groups(name)}
-
-    def texts(self, name: str, group: str) -> Texts:
-        """Distinct strings of a group, unordered."""
-        parts = self._found[name][group]
-        if len(parts) > 1:
-            self._found[name][group] = parts = [distinct_texts(parts)]
-        return as_list(parts[0]) if len(parts[0]) <= _MAX_PLAIN_LIST else parts[0]
-
-    def encode(self, keep: int = 0) -> bytes:
-        """Encode as MessagePack; only the first ``keep`` strings of each measurement, 0 for all."""
+    def encode(self) -> bytes:
+        """Encode the listing as MessagePack."""
         content: dict[str, dict[str, _Packed]] = {}
-        for name in self.names():
-            content[name] = {}
-            left = keep
-            for group in self.groups(name):
-                texts = self.texts(name, group)
-                if keep:
+        for name in list(self._first):
+            groups, left = self.groups(name), self._limit
+            content[name] = packed = {}
+            for group in sorted(groups):
+                texts = groups[group]
+                if self._limit:
                     texts = sorted_texts(texts)[:left] if len(texts) > left else texts
                     left -= len(texts)
                 if len(texts):
-                    content[name][group] = _pack(texts)
+                    packed[group] = _pack(texts)
         return msgspec.msgpack.encode(content)
-
-    @staticmethod
-    def decode(parts: Iterable[bytes]) -> NameListing:
-        """Decode and merge several parts; raises CorruptData."""
-        found = NameListing()
-        for part in parts:
-            content = _decoded(part, dict[str, dict[str, _Packed]])
-            for name, groups in content.items():
-                found.add(
-                    name,
-                    {
-                        group: packed if isinstance(packed, list) else _unpack(packed, pa.large_string())
-                        for group, packed in groups.items()
-                    },
-                )
-        return found
 
 
 class SeriesListing:
@@ -138,7 +143,11 @@ class SeriesListing:
         """The series of each measurement."""
         return dict(sorted(self._sets.items()))
 
-    def encode(self, _: int = 0) -> bytes:
+    def size_bytes(self) -> int:
+        """Return the approximate memory that merging the series needs."""
+        return sum(_SET_BYTES + _STRING_BYTES * len(one) * (1 + len(one.tags)) for one in self._sets.values())
+
+    def encode(self) -> bytes:
         """Encode as MessagePack around Arrow streams."""
         content: dict[str, tuple[int, dict[str, tuple[_Packed, bytes]]]] = {}
         for name, series in self._sets.items():
@@ -149,39 +158,22 @@ class SeriesListing:
             content[name] = (len(series), tags)
         return msgspec.msgpack.encode(content)
 
-    @staticmethod
-    def decode(parts: Iterable[bytes]) -> SeriesListing:
-        """Decode and merge several parts; raises CorruptData."""
-        found = SeriesListing()
-        for part in parts:
-            content = _decoded(part, dict[str, tuple[int, dict[str, tuple[_Packed, bytes]]]])
-            for name, (count, packed) in content.items():
-                tags = {}
-                for key, (values, codes) in packed.items():
-                    texts = StringDictionary(_unpack(values, pa.large_string()))
-                    tags[key] = TagColumn(_unpack(codes, pa.int32()).to_numpy(), texts)
-                    _check_codes(tags[key], count)
-                if not tags and count > 1:
-                    raise CorruptData(f"partial answer has {count} series without any tag; there can be one")
-                found.add(name, SeriesSet(name, (), np.arange(count, dtype=np.int64), tags))
-        return found
-
-
-def values_of_each(series: SeriesSet, key: str) -> Iterator[tuple[str, list[str]]]:
-    """The distinct values of a tag in each measurement of a set of several, sorted by measurement."""
-    assert series.of_many is not None, "the series are of several measurements"
-    names, name_codes = series.of_many
-    column = series.tags[key]
-    has_tag = column.codes >= 0
-    count = len(column.values)
-    pairs = np.unique(name_codes[has_tag].astype(np.int64) * count + column.codes[has_tag])
-    if not len(pairs):
-        return
-    values = as_list(StringDictionary.of(column.values).take(pairs % count))
-    codes = pairs // count
-    starts = np.flatnonzero(np.diff(codes, prepend=-1)).tolist()
-    for code, start, stop in zip(codes[starts].tolist(), starts, [*starts[1:], len(values)], strict=True):
-        yield names[code], values[start:stop]
+    def merge(self, other: SeriesListing | bytes) -> None:
+        """Add another listing, which can be encoded. Raises CorruptData."""
+        if isinstance(other, SeriesListing):
+            for name, series in other._sets.items():
+                self.add(name, series)
+            return
+        content = _decoded(other, dict[str, tuple[int, dict[str, tuple[_Packed, bytes]]]])
+        for name, (count, packed) in content.items():
+            tags = {}
+            for key, (values, codes) in packed.items():
+                texts = StringDictionary(_unpack(values, pa.large_string()))
+                tags[key] = TagColumn(_unpack(codes, pa.int32()).to_numpy(), texts)
+                _check_codes(tags[key], count)
+            if not tags and count > 1:
+                raise CorruptData(f"partial answer has {count} series without any tag; there can be one")
+            self.add(name, SeriesSet(name, (), np.arange(count, dtype=np.int64), tags))
 
 
 def sorted_texts(texts: Texts) -> Texts:
@@ -190,7 +182,9 @@ def sorted_texts(texts: Texts) -> Texts:
 
 
 def distinct_texts(parts: Sequence[Texts]) -> Texts:
-    """The strings of all parts, each once."""
+    """Return the union of parts whose strings are distinct."""
+    if len(parts) == 1:
+        return parts[0]
     if all(isinstance(part, list) for part in parts):
         return list(dict.fromkeys(chain.from_iterable(parts)))
     return pc.unique(pa.concat_arrays([as_array(part) for part in parts]))
@@ -220,6 +214,10 @@ def _check_codes(column: TagColumn, count: int) -> None:
 
 def _pack(texts: Texts) -> _Packed:
     return as_list(texts) if len(texts) <= _MAX_PLAIN_LIST else _stream(as_array(texts))
+
+
+def _unpacked_texts(texts: Texts) -> Texts:
+    return _unpack(texts, pa.large_string()) if isinstance(texts, bytes) else texts
 
 
 def _stream(array: Any) -> bytes:

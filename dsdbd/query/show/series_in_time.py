@@ -11,6 +11,7 @@ from dsdbd.model.predicate import TagPredicate
 from dsdbd.model.scan import Edge, MeasurementSummary, Piece, ScanRequest, SeriesSet
 from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.show.conditions import take_series
+from dsdbd.storage import CatalogReader
 
 
 class SeriesInTime(msgspec.Struct, frozen=True):
@@ -22,9 +23,10 @@ class SeriesInTime(msgspec.Struct, frozen=True):
 
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
         """Series that match the predicate and have a point in the range."""
-        extents = self.reader.summary(measurement).extents
-        if all(self.min_ns <= one.min_ns and one.max_ns <= self.max_ns for one in extents):
-            return self.reader.series(measurement, predicate)
+        if isinstance(self.reader, CatalogReader):
+            series = self.reader.series_between(measurement, predicate, self.min_ns, self.max_ns)
+            if series is not None:
+                return series
         # The newest point of each series is enough.
         newest = Edge(1, newest=True)
         request = ScanRequest(
@@ -42,11 +44,11 @@ class SeriesInTime(msgspec.Struct, frozen=True):
         return take_series(pieces[0].series, found)
 
     def measurements(self) -> list[str]:
-        """Those of the shards."""
+        """Return the measurements of the shards, regardless of the range."""
         return self.reader.measurements()
 
     def summary(self, measurement: str) -> MeasurementSummary:
-        """That of the shards."""
+        """Return the summary of a measurement, regardless of the range."""
         return self.reader.summary(measurement)
 
     def scan(self, request: ScanRequest) -> Iterator[Piece]:
@@ -54,6 +56,6 @@ class SeriesInTime(msgspec.Struct, frozen=True):
         return self.reader.scan(request)
 
     def between(self, min_ns: int, max_ns: int) -> ShardReader | None:
-        """The same for the shards of a range."""
+        """Return a reader of the shards that overlap another range, or None if there are none."""
         within = self.reader.between(min_ns, max_ns)
         return None if within is None else SeriesInTime(within, self.min_ns, self.max_ns)

@@ -1,13 +1,13 @@
 """SHOW MEASUREMENTS, SERIES, TAG KEYS, TAG VALUES, FIELD KEYS and their CARDINALITY over shards and nodes.
 
-``add_listing`` runs near the data, ``show_rows`` on the coordinating node; ``show_partial`` and ``show_finish`` are the
-same for the listings of other nodes. They depend on the statement and the shards only. Cardinalities are counted, never
-estimated.
+``show_partial`` runs near the data, and ``show_finish`` merges its listings on the coordinating node. They depend only
+on the statement and the shards. Cardinalities are counted, never estimated.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cache
 from itertools import chain
 from typing import Any
 
@@ -21,34 +21,40 @@ from dsdbd.influxql import ast_show as show
 from dsdbd.influxql.where import ALL_TIMES, TimeRange, split_condition
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
-from dsdbd.model.scan import MeasurementSummary
+from dsdbd.model.scan import MeasurementSummary, SeriesSet
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.cancel import QueryCancelled
 from dsdbd.query.plan.sources import select_measurements
-from dsdbd.query.shard_reader import JoiningReader, ShardReader
+from dsdbd.query.shard_reader import ShardReader
 from dsdbd.query.show.cardinality import Cardinality, check_cardinality, count_rows, grouped_counts, is_estimate
 from dsdbd.query.show.conditions import (
     comparisons,
     listing_predicate,
+    matching_tags,
     measurement_facts,
     measurement_matches,
     series_to_count,
 )
 from dsdbd.query.show.partial_listing import (
+    Groups,
     NameListing,
     SeriesListing,
     Texts,
     as_array,
     distinct_texts,
     sorted_texts,
-    values_of_each,
 )
 from dsdbd.query.show.series_in_time import SeriesInTime
 from dsdbd.query.tables.groups import GroupSet
 from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows
+from dsdbd.storage import CatalogReader
+from dsdbd.storage.nonblocking import check_may_scan, check_may_wait
 
 Listing = NameListing | SeriesListing
-_MANY = 16
+_MEASUREMENT_COST = 30
+"""Listing a measurement takes about as long as scanning this many values."""
+_MAX_SMALL_ARRAY = 256
+"""Arrow arrays up to this length are sorted as Python strings, which is faster."""
 _MEASUREMENTS = (show.ShowMeasurements, show.ShowMeasurementCardinality)
 _TAG_KEYS = (show.ShowTagKeys, show.ShowTagKeyCardinality)
 _TAG_VALUES = (show.ShowTagValues, show.ShowTagValuesCardinality)
@@ -57,92 +63,84 @@ _FIELD_KEYS = (show.ShowFieldKeys, show.ShowFieldKeyCardinality)
 
 def show_partial(
     statement: show.SchemaStatement, readers: Sequence[ShardReader], now_ns: int, cancelled: Callable[[], bool]
-) -> bytes:
-    """The listing of these shards for another node (MessagePack); raises as ``add_listing`` does."""
-    listing = new_listing(statement)
-    add_listing(listing, statement, readers, now_ns, cancelled)
-    return listing.encode(_rows_needed(statement))
+) -> Listing:
+    """Return the listing of some shards.
 
-
-def new_listing(statement: show.SchemaStatement) -> Listing:
-    """An empty listing for the answer of a statement."""
-    return SeriesListing() if isinstance(statement, Cardinality) and _counts_series(statement) else NameListing()
-
-
-def add_listing(
-    listing: Listing,
-    statement: show.SchemaStatement,
-    readers: Sequence[ShardReader],
-    now_ns: int,
-    cancelled: Callable[[], bool],
-) -> None:
-    """Add what these shards have to a listing. Blocks; call it in a worker thread.
-
-    Raises RequestError for a WHERE that the statement does not support, and QueryCancelled after ``cancelled`` has
-    returned True.
+    Raises RequestError for a WHERE that the statement does not support, QueryCancelled, and WouldBlock.
     """
+    listing = _new_listing(statement)
     condition, times = _condition(statement, now_ns)
     if isinstance(statement, Cardinality):
         check_cardinality(statement, has_time=not times.is_unbounded)
-    if isinstance(listing, SeriesListing):
-        for reader, name in _shard_measurements(statement, readers, times, cancelled):
-            series_set = series_to_count(reader, name, condition)
-            if len(series_set):
-                listing.add(name, series_set)
-        return
     if isinstance(statement, show.ShowMeasurements) and condition is not None:
         list(comparisons(condition))
-        for reader, name in _shard_measurements(statement, readers, ALL_TIMES, cancelled):
-            listing.add(name, measurement_facts(condition, reader, name))
-        return
-    keep = _rows_needed(statement)
     for reader, names in _shards_and_names(statement, readers, times):
-        left: Iterable[tuple[ShardReader, str]] = ((reader, name) for name in names)
-        if condition is None and len(names) >= _MANY and isinstance(reader, JoiningReader):
-            left = _add_many(listing, statement, reader, names)
-        for within, name in left:
+        if isinstance(listing, NameListing) and condition is None and isinstance(statement, _MEASUREMENTS):
+            listing.add_names(names)
+            continue
+        check_may_scan(_MEASUREMENT_COST * len(names))
+        if isinstance(whole := reader.reader if isinstance(reader, SeriesInTime) else reader, CatalogReader):
+            whole.load(names)
+        add = _adder(listing, statement, reader, condition)
+        for name in names:
             if cancelled():
                 raise QueryCancelled("query interrupted")
-            groups = _groups(statement, within, name, condition, keep, all_times=times.is_unbounded)
-            if groups is not None:
-                listing.add(name, groups)
+            add(name)
+    return listing
 
 
-def _add_many(
-    texts: NameListing, statement: show.SchemaStatement, reader: JoiningReader, names: Sequence[str]
-) -> Iterable[tuple[ShardReader, str]]:
-    """Add the lists of small measurements, and return those that are left with their shards.
+def _new_listing(statement: show.SchemaStatement) -> Listing:
+    if isinstance(statement, Cardinality) and _counts_series(statement):
+        return SeriesListing()
+    return NameListing(_rows_needed(statement))
 
-    To find the series of each by itself takes a hundred times as long.
-    """
-    if isinstance(statement, _MEASUREMENTS):
-        texts.add_names(names)
-        return ()
-    if isinstance(statement, _FIELD_KEYS):
-        for name, summary in reader.summaries(names):
-            texts.add(name, _field_groups(summary))
-        return ()
-    if not isinstance(statement, show.ShowSeries | show.ShowTagValues):
-        return ((reader, name) for name in names)
-    series, left = reader.series_of_many(names)
-    for one in series:
+
+def _adder(
+    listing: Listing,
+    statement: show.SchemaStatement,
+    reader: ShardReader,
+    condition: ast.Expr | None,
+) -> Callable[[str], None]:
+    """Return a function that adds one measurement to the listing."""
+    if isinstance(listing, SeriesListing):
+        check_may_wait()
+
+        def add_series(name: str) -> None:
+            if len(series := series_to_count(reader, name, condition)):
+                listing.add(name, series)
+
+        return add_series
+    if isinstance(statement, show.ShowMeasurements) and condition is not None:
+        return lambda name: listing.add(name, measurement_facts(condition, reader, name))
+    accepts = _key_filter(statement.op, statement.key) if isinstance(statement, _TAG_VALUES) else bool
+    if condition is None and isinstance(reader, CatalogReader):
         if isinstance(statement, show.ShowSeries):
-            texts.add("", {"": one.distinct_keys()})
-        else:
-            accepts = _key_filter(statement.op, statement.key)
-            for key in filter(accepts, one.tags):
-                for name, values in values_of_each(one, key):
-                    texts.add(name, {key: values})
-    return ((others, name) for name, others in left.items())
+            limit = _rows_needed(statement)
+            return lambda name: listing.add(name, {"": reader.series_keys(name, limit)})
+        if isinstance(statement, _TAG_VALUES):
+            return lambda name: reader.add_tag_values(name, accepts, listing.add)
+
+    def add_groups(name: str) -> None:
+        for groups in _groups(statement, reader, name, condition, accepts):
+            listing.add(name, groups)
+
+    return add_groups
 
 
-def show_finish(statement: show.SchemaStatement, parts: Iterable[bytes]) -> Iterator[SeriesRows | SeriesBlock]:
-    """Merge the parts of all shards and nodes into the answer; raises CorruptData for parts of another statement."""
-    yield from show_rows(statement, type(new_listing(statement)).decode(parts))
+def show_finish(
+    statement: show.SchemaStatement, parts: Sequence[Listing | bytes]
+) -> Iterator[SeriesRows | SeriesBlock]:
+    """Merge the listings of all nodes into the result. Raises CorruptData for the listing of another statement."""
+    if len(parts) == 1 and not isinstance(parts[0], bytes):
+        return _rows(statement, parts[0])
+    listing: Any = _new_listing(statement)
+    for part in parts:
+        listing.merge(part)
+    return _rows(statement, listing)
 
 
-def show_rows(statement: show.SchemaStatement, listing: Listing) -> Iterator[SeriesRows | SeriesBlock]:
-    """The answer from a listing of all shards."""
+def _rows(statement: show.SchemaStatement, listing: Listing) -> Iterator[SeriesRows | SeriesBlock]:
+    """Yield the result for a listing of all shards."""
     if not isinstance(statement, Cardinality):
         assert isinstance(listing, NameListing)
         yield from _listing(statement, listing)
@@ -190,23 +188,8 @@ def _name_counts(statement: Cardinality, listing: NameListing) -> Iterator[Serie
             number = len(groups)
         else:
             # A value that several keys have counts once.
-            texts = [listing.texts(name, group) for group in groups]
-            number = len(distinct_texts(texts))
+            number = len(distinct_texts(list(groups.values())))
         yield from count_rows(name, None, number)
-
-
-def _shard_measurements(
-    statement: show.SchemaStatement,
-    readers: Sequence[ShardReader],
-    times: TimeRange,
-    cancelled: Callable[[], bool],
-) -> Iterator[tuple[ShardReader, str]]:
-    """Shards and measurements that the statement covers."""
-    for reader, names in _shards_and_names(statement, readers, times):
-        for name in names:
-            if cancelled():
-                raise QueryCancelled("query interrupted")
-            yield reader, name
 
 
 def _shards_and_names(
@@ -222,9 +205,9 @@ def _shards_and_names(
         high = MAX_TIME_NS if times.max_ns is None else times.max_ns
         within = reader.between(low, high)
         if within is not None:
-            if not times.is_unbounded:
-                within = SeriesInTime(within, low, high)
-            yield within, select_measurements(sources, within.measurements())
+            names = select_measurements(sources, within.measurements())
+            is_whole = times.is_unbounded or (isinstance(within, CatalogReader) and within.is_within(low, high))
+            yield within if is_whole else SeriesInTime(within, low, high), names
 
 
 def _rows_needed(statement: show.SchemaStatement) -> int:
@@ -239,51 +222,53 @@ def _groups(
     reader: ShardReader,
     name: str,
     condition: ast.Expr | None,
-    keep: int,
-    *,
-    all_times: bool,
-) -> Mapping[str, Texts] | None:
-    """Groups of one measurement in one shard; None if no series matches the condition."""
+    accepts: Callable[[str], bool],
+) -> Iterator[Groups]:
+    """Yield the groups of a measurement in parts; nothing if no series matches. ``accepts`` selects the tag keys."""
     if isinstance(statement, _FIELD_KEYS):
-        if condition is not None and not len(series_to_count(reader, name, condition)):
-            return None
-        return _field_groups(reader.summary(name))
-    if condition is None and all_times and isinstance(statement, _TAG_KEYS):
-        return {"": list(reader.summary(name).tags)}
-    if condition is None and isinstance(statement, _MEASUREMENTS):
-        return {}
+        if condition is None or len(series_to_count(reader, name, condition)):
+            yield _field_groups(reader.summary(name))
+        return
+    if condition is None and isinstance(statement, _TAG_KEYS) and not isinstance(reader, SeriesInTime):
+        yield {"": list(reader.summary(name).tags)}
+        return
+    parts: Iterable[SeriesSet]
     if isinstance(statement, Cardinality):
         of_values = isinstance(statement, show.ShowTagValuesCardinality)
-        series = series_to_count(reader, name, condition, absent_differs=of_values)
+        parts = [series_to_count(reader, name, condition, absent_differs=of_values)]
+    elif isinstance(statement, show.ShowSeries):
+        parts = [reader.series(name, listing_predicate(condition, name))]
     else:
-        series = reader.series(name, listing_predicate(condition, name))
-    if not len(series):
-        return None
-    if isinstance(statement, show.ShowSeries):
-        return {"": series.first_keys(keep) if keep else series.distinct_keys()}
-    if isinstance(statement, _TAG_KEYS):
-        return {"": [key for key in series.tags if len(series.present(key).codes)]}
-    if isinstance(statement, _TAG_VALUES):
-        accepts = _key_filter(statement.op, statement.key)
-        return {key: series.present(key).distinct() for key in series.tags if accepts(key)}
-    return {}
+        parts = matching_tags(reader, name, listing_predicate(condition, name), accepts)
+    for series in filter(len, parts):
+        if isinstance(statement, show.ShowSeries):
+            limit = _rows_needed(statement)
+            yield {"": series.first_keys(limit) if limit else series.distinct_keys()}
+        elif isinstance(statement, _TAG_KEYS):
+            yield {"": [key for key in series.tags if len(series.present(key).codes)]}
+        elif isinstance(statement, _TAG_VALUES):
+            yield {key: series.present(key).distinct() for key in series.tags if accepts(key)}
+        else:
+            yield {}
 
 
 def _field_groups(summary: MeasurementSummary) -> dict[str, Texts]:
     """The types of each field."""
     groups: dict[str, Texts] = {key: [kind.value] for key, kind in summary.fields.items()}
-    return groups | {key: [kind.value for kind in kinds.values()] for key, kinds in summary.changed.items()}
+    for key, kinds in summary.changed.items():
+        groups[key] = list({kind.value for kind in kinds.values()})
+    return groups
 
 
 def _key_filter(op: str, key: ast.StringLiteral | ast.RegexLiteral | ast.ListLiteral) -> Callable[[str], bool]:
     match key:
         case ast.StringLiteral(text):
-            return lambda name: (name == text) == (op == "=")
+            return text.__eq__ if op == "=" else text.__ne__
         case ast.ListLiteral(texts):
             return lambda name: name in texts
         case ast.RegexLiteral(pattern):
             compiled = re2.compile(pattern)
-            return lambda name: (compiled.search(name) is not None) == (op == "=~")
+            return cache(lambda name: (compiled.search(name) is not None) == (op == "=~"))
 
 
 def _listing(statement: show.SchemaStatement, listing: NameListing) -> Iterator[SeriesRows | SeriesBlock]:
@@ -291,11 +276,11 @@ def _listing(statement: show.SchemaStatement, listing: NameListing) -> Iterator[
     if isinstance(statement, show.ShowMeasurements):
         names = listing.names()
         if (condition := statement.condition) is not None:
-            names = [name for name in names if measurement_matches(condition, name, listing.listed(name))]
+            names = [name for name in names if measurement_matches(condition, name, listing.groups(name))]
         yield from _table("measurements", ("name",), [(names,)], limit, offset)
         return
     if isinstance(statement, show.ShowSeries):
-        keys = [listing.texts(name, group) for name in listing.names() for group in listing.groups(name)]
+        keys = [texts for name in listing.names() for texts in listing.groups(name).values()]
         yield from _table("", ("key",), [(sorted_texts(distinct_texts(keys)),)] if keys else [], limit, offset)
         return
     titles: tuple[str, ...] = (
@@ -305,57 +290,61 @@ def _listing(statement: show.SchemaStatement, listing: NameListing) -> Iterator[
         titles = ("tagKey",)
     small = _SmallTables(titles, limit, offset)
     for name in listing.names():
-        pieces = [piece[-len(titles) :] for piece in _key_value_pieces(listing, name)]
-        if not small.add(name, pieces):
+        groups = listing.groups(name)
+        if not small.add(name, groups):
             yield from small.block()
+            pieces = [piece[-len(titles) :] for piece in _key_value_pieces(groups)]
             yield from _table(name, titles, pieces, limit, offset)
     yield from small.block()
 
 
 class _SmallTables:
-    """Tables of a few strings for each of many measurements, which are one block: each by itself takes much longer."""
+    """Collects the small tables of many measurements into one block, which is much faster to encode."""
 
     def __init__(self, titles: tuple[str, ...], limit: int, offset: int) -> None:
         self._titles = titles
-        self._rows = slice(offset, offset + limit if limit else None)
+        self._rows = slice(offset, offset + limit if limit else None) if limit or offset else None
         self._names: list[str] = []
         self._starts: list[int] = []
-        self._columns: list[list[str]] = [[] for _ in titles]
+        self._groups: list[str] = []
+        self._texts: list[str] = []
 
-    def add(self, name: str, pieces: Sequence[tuple[Any, ...]]) -> bool:
-        """Add the table of a measurement, given in pieces; returns False for one with many strings."""
-        if not all(isinstance(piece[-1], list) for piece in pieces):
-            return False
-        start = len(self._columns[0])
-        for place, column in enumerate(self._columns):
-            parts = [piece[place] for piece in pieces]
-            column += (parts[0] if len(parts) == 1 else [*chain.from_iterable(parts)])[self._rows]
-        if len(self._columns[0]) > start:
+    def add(self, name: str, groups: Groups) -> bool:
+        """Add the table of a measurement. Return False instead if it has many strings."""
+        keys, values, start = self._groups, self._texts, len(self._texts)
+        for group in sorted(groups):
+            texts = groups[group]
+            if type(texts) is not list:
+                if len(texts) > _MAX_SMALL_ARRAY:
+                    del keys[start:], values[start:]
+                    return False
+                texts = texts.to_pylist()
+            keys += [group] * len(texts)
+            values += sorted(texts)
+        if self._rows is not None:
+            keys[start:], values[start:] = keys[start:][self._rows], values[start:][self._rows]
+        if len(values) > start:
             self._names.append(name)
             self._starts.append(start)
         return True
 
     def block(self) -> Iterator[SeriesBlock]:
-        """The tables that were added since the last call."""
+        """Yield the tables that were added since the last call."""
         if self._names:
-            data = tuple(Column(FieldType.STRING, pa.array(column, pa.string())) for column in self._columns)
+            columns = (self._groups, self._texts)[-len(self._titles) :]
+            data = tuple(Column(FieldType.STRING, pa.array(column, pa.string())) for column in columns)
             group = np.arange(len(self._names), dtype=np.int32)
             groups = GroupSet(pa.array(self._names, pa.string()), group, (), ())
             starts = np.array(self._starts, np.int64)
             yield SeriesBlock(groups, group, starts, (), self._titles, data, time_column=None)
-        self._names, self._starts, self._columns = [], [], [[] for _ in self._titles]
+        self._names, self._starts, self._groups, self._texts = [], [], [], []
 
 
-def _key_value_pieces(listing: NameListing, name: str) -> list[tuple[Any, ...]]:
-    """Group and string of a measurement as two columns, sorted by both, in pieces."""
-    pieces = []
-    for group in listing.groups(name):
-        texts = sorted_texts(listing.texts(name, group))
-        if isinstance(texts, list):
-            pieces.append(([group] * len(texts), texts))
-        else:
-            pieces.append((pa.repeat(pa.scalar(group, pa.large_string()), len(texts)), texts))
-    return pieces
+def _key_value_pieces(groups: Groups) -> Iterator[tuple[Any, ...]]:
+    """Yield the groups and strings of a measurement as two sorted columns, in pieces."""
+    for group in sorted(groups):
+        texts = sorted_texts(as_array(groups[group]))
+        yield pa.repeat(pa.scalar(group, pa.large_string()), len(texts)), texts
 
 
 def _table(

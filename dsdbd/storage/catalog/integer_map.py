@@ -47,3 +47,7 @@ class IntegerMap:
     def places(self) -> Int64s:
         """The places that have a number other than 0."""
         return np.flatnonzero(self._numbers)
+
+    def places_above(self, number: int) -> Int64s:
+        """Return the places whose number is greater than ``number``."""
+        return (self._numbers > number).nonzero()[0]

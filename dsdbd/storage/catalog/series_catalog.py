@@ -80,6 +80,11 @@ class CatalogEntry:
         self._changes[self.number_of_measurement] = next(_changes)
 
     @property
+    def has_index(self) -> bool:
+        """Whether ``index`` returns without building the index."""
+        return self._index is not None
+
+    @property
     def index(self) -> SeriesIndex:
         """The index, with all series."""
         if self._index is None:
@@ -161,7 +166,8 @@ class SeriesCatalog:
 
     Any thread may call every method. ``fields``: numbers of the fields and measurements. ``known_columns``: the
     columns of files by a digest of their names. ``id``: unique in the process, for the keys of caches that hold series
-    numbers. ``meter``: the memory of the catalog, which counts towards ``memory``.
+    numbers. ``meter``: the memory of the catalog, which counts towards ``memory``. ``schema_version``: grows
+    with each call of ``note_schema_changes``.
     """
 
     def __init__(self, memory: SeriesMemory | None = None) -> None:
@@ -171,6 +177,9 @@ class SeriesCatalog:
         self.fields = FieldNumbers(self.meter)
         self.known_columns: OrderedDict[bytes, FileColumns] = OrderedDict()
         self._changes = IntegerMap()
+        self.schema_version = 0
+        self._schema_versions = IntegerMap()
+        self._schema_lock = threading.Lock()
         self._numbers: dict[bytes, int] = {}
         """Of series that were sent in samples."""
         self._entries: dict[str, CatalogEntry] = {}
@@ -209,6 +218,16 @@ class SeriesCatalog:
     def note_changes(self, measurements: Int64s) -> None:
         """As ``CatalogEntry.note_change`` for several measurements, given their numbers."""
         self._changes[measurements] = next(_changes)
+
+    def note_schema_changes(self, measurements: Int64s) -> None:
+        """Record that a shard may have gained or lost series or fields of measurements, given their numbers."""
+        with self._schema_lock:
+            self._schema_versions[measurements] = self.schema_version + 1
+            self.schema_version += 1
+
+    def schema_changes_since(self, version: int) -> list[str]:
+        """Return the measurements with a schema change after a value of ``schema_version``."""
+        return list(map(self.fields.measurement_name, self._schema_versions.places_above(version).tolist()))
 
     def know_columns(self, digest: bytes, columns: FileColumns) -> None:
         """Remember the columns of a file; those that came first are forgotten."""

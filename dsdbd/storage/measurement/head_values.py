@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Iterator
 from typing import NamedTuple
 
@@ -10,6 +11,8 @@ import numpy as np
 from dsdbd.model.columns import Int64s
 from dsdbd.storage.blocks.value_table import ValueTable, concat_values, field_bounds
 from dsdbd.storage.catalog.field_numbers import FieldNumbers
+from dsdbd.storage.nonblocking import check_may_scan
+from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 
 _FAN = 64
 """So many parts of similar size are joined, so that each value is moved a few times and the parts stay few."""
@@ -47,8 +50,9 @@ class HeadValues:
         """The newest first: when one has ``_FAN`` parts, these become a part of the next."""
         self._dropped: dict[str, int] = {}
         """Of these measurements the values before a place are deleted."""
-        self._distinct: tuple[Int64s, int] = (np.empty(0, np.int64), 0)
-        """The columns of the first values, and the count of these."""
+        self._listed = np.empty(0, np.int64), np.empty(0, np.int64), np.empty(0, np.int64)
+        """The result of ``column_times`` for the first ``_listed_rows`` values."""
+        self._listed_rows = 0
         self._rows = 0
         self.size_bytes = 0
 
@@ -103,12 +107,30 @@ class HeadValues:
         return values.take(np.argsort(values.column, kind="stable"))
 
     def columns(self) -> Int64s:
-        """Every column that has values."""
-        known, looked_at = self._distinct
-        if looked_at < self._rows:
-            known = np.unique(np.concatenate([known, *(part.column for _, part in self._from(looked_at))]))
-            self._distinct = known, self._rows
-        return known
+        """Return the sorted columns that have values; the same array until there is a new one. Raises WouldBlock."""
+        return self.column_times()[0]
+
+    def column_times(self) -> tuple[Int64s, Int64s, Int64s]:
+        """Return ``columns`` with their first and last timestamps, which later calls modify. Raises WouldBlock."""
+        if self._listed_rows < self._rows:
+            check_may_scan(self._rows - self._listed_rows)
+            parts = [part for _, part in self._from(self._listed_rows)]
+            columns = np.concatenate([part.column for part in parts])
+            known, first_ns, last_ns = self._listed
+            places = known.searchsorted(columns)
+            is_new = known[np.minimum(places, len(known) - 1)] != columns if len(known) else places == 0
+            if is_new.any():
+                check_may_scan(len(known))
+                new = np.unique(columns[is_new])
+                at = known.searchsorted(new)
+                known = np.insert(known, at, new)
+                first_ns, last_ns = np.insert(first_ns, at, MAX_NS), np.insert(last_ns, at, MIN_NS)
+                places = known.searchsorted(columns)
+            time_ns = np.concatenate([part.time_ns for part in parts])
+            np.minimum.at(first_ns, places, time_ns)
+            np.maximum.at(last_ns, places, time_ns)
+            self._listed, self._listed_rows = (known, first_ns, last_ns), self._rows
+        return self._listed
 
     @property
     def _sorted_rows(self) -> int:
@@ -116,13 +138,15 @@ class HeadValues:
 
     def _from(self, place: int) -> Iterator[tuple[int, ValueTable]]:
         """The values from a place on, in parts, each with the place of its first one."""
-        first = 0
-        newer = (part for tier in reversed(self._newer) for part in tier)
-        for part in (*(one.values for one in self._sorted), *newer):
-            if first + len(part) > place:
-                skipped = max(0, place - first)
-                yield first + skipped, part.slice(skipped, len(part)) if skipped else part
-            first += len(part)
+        # Newest first, because most callers need only the last few parts.
+        newer = (part for tier in self._newer for part in reversed(tier))
+        found, first = [], self._rows
+        for part in itertools.chain(newer, (one.values for one in reversed(self._sorted))):
+            if first <= place:
+                break
+            first -= len(part)
+            found.append((place, part.slice(place - first, len(part))) if first < place else (first, part))
+        return reversed(found)
 
     def _sort(self) -> None:
         """Sort the newer values, together with the last sorted ones where these are not many more."""

@@ -179,6 +179,26 @@ def decode_runs(encoded: bytes) -> RunTable:
     return RunTable(columns[_LENGTH].to_numpy(), columns[_FIRST].to_numpy(), columns[_LAST].to_numpy(), tags)
 
 
+def decode_some_tags(encoded: bytes, keys: Collection[str]) -> tuple[int, dict[str, TagColumn]]:
+    """Return the number of runs and the given tags, without decompressing other columns. Raises as ``decode_runs``."""
+    schema = pa.ipc.open_stream(encoded).schema
+    tags = {at: name.removeprefix(_TAG) for at, name in enumerate(schema.names) if name.startswith(_TAG)}
+    wanted = [at for at, key in tags.items() if key in keys]
+    # Arrow decodes the dictionaries even of excluded columns, so those are replaced with empty dictionaries.
+    empty = pa.BufferOutputStream()
+    with pa.ipc.new_stream(empty, schema) as writer:
+        writer.write_batch(pa.RecordBatch.from_pylist([], schema))
+    head, *dictionaries, rows = pa.ipc.MessageReader.open_stream(encoded)
+    _, *blanks, _ = pa.ipc.MessageReader.open_stream(empty.getvalue())
+    chosen = [full if at in wanted else blank for at, full, blank in zip(tags, dictionaries, blanks, strict=True)]
+    stream = pa.BufferOutputStream()
+    for message in (head, *chosen, rows):
+        message.serialize_to(stream)
+    options = pa.ipc.IpcReadOptions(use_threads=False, included_fields=wanted or [0])
+    batch = pa.ipc.open_stream(stream.getvalue(), options=options).read_next_batch()
+    return batch.num_rows, {tags[at]: _tag_column(batch.column(place)) for place, at in enumerate(wanted)}
+
+
 def _tag_column(array: pa.DictionaryArray) -> TagColumn:
     codes = array.indices
     return TagColumn(

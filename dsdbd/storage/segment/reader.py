@@ -8,7 +8,7 @@ from __future__ import annotations
 import errno
 import re
 import zlib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Protocol, TypeVar
 
@@ -33,6 +33,7 @@ from dsdbd.storage.segment.format import (
     RunTable,
     decode_footer,
     decode_runs,
+    decode_some_tags,
 )
 
 _ASKED_BYTES = re.compile(r"\bsize (\d+)")
@@ -188,6 +189,10 @@ class Segment:
         """Tags of the series of each run, in row order. Raises CorruptData, OSError."""
         return dict(self._reading(lambda: self._table(with_tags=True)).tags)
 
+    def read_some_tags(self, keys: Collection[str]) -> tuple[int, dict[str, TagColumn]]:
+        """Return the number of runs and some of their tags, without caching them. Raises CorruptData, OSError."""
+        return self._reading(lambda: decode_some_tags(self._encoded_runs(), keys))
+
     def _table(self, *, with_tags: bool = False) -> RunTable:
         """The table of runs; its tags are dropped once the series have numbers."""
         known = self._run_table
@@ -198,14 +203,17 @@ class Segment:
             self._run_table = known
         return known
 
-    def _read_table(self) -> RunTable:
+    def _encoded_runs(self) -> bytes:
         check_may_read()
         with self.path.open("rb") as file:
             file.seek(self._runs_at.offset)
             encoded = file.read(self._runs_at.size_bytes)
         if zlib.crc32(encoded) != self._runs_at.crc32:
             raise CorruptData("the table of its runs fails its check")
-        table = decode_runs(encoded)
+        return encoded
+
+    def _read_table(self) -> RunTable:
+        table = decode_runs(self._encoded_runs())
         if int(table.lengths.sum()) != self.rows or table.tags.keys() != self.tags.keys():
             raise CorruptData("it contradicts itself: its runs are not its rows")
         return table

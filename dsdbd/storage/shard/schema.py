@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Mapping, Sequence
 
 import numpy as np
@@ -21,9 +22,11 @@ from dsdbd.storage.scan.live_content import LiveContent, live_content
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.segment.shared_segment import SharedSegment
+from dsdbd.storage.shard.schema_changes import SchemaChanges
 from dsdbd.storage.shard.state import ShardState
 
 _UNKNOWN = MeasurementSummary({}, frozenset(), ())
+_ids = itertools.count(1)
 
 
 class ShardSchema:
@@ -31,10 +34,14 @@ class ShardSchema:
 
     After a delete, rows must be read to find the series and fields that still have values. That is done once for each
     segment and each block in memory, until the tombstones change.
+
+    ``id`` is unique in the process, even if a shard is unloaded, or removed and created again.
     """
 
     def __init__(self, state: ShardState) -> None:
         self.state = state
+        self.id = next(_ids)
+        self.changes = SchemaChanges(state)
         self._names: tuple[int, frozenset[str]] | None = None
 
     def measurements(self) -> frozenset[str]:
@@ -84,7 +91,7 @@ class ShardSchema:
             if not measurement.deleted_from:
                 return MeasurementSummary(measurement.types, measurement.series.tags, _extents(parts))
         check_may_wait()
-        series, fields = self._live(name)
+        series, fields = self.live_contents(name)
         if not series.any():
             return _UNKNOWN
         return MeasurementSummary(fields, measurement.index.tag_keys(np.flatnonzero(series)), _extents(parts))
@@ -103,9 +110,23 @@ class ShardSchema:
 
     def live_series(self, name: str) -> Bools:
         """By series number whether the shard has a row that is not deleted; it has none of series beyond the end."""
-        return self._live(name)[0]
+        return self.live_contents(name)[0]
 
-    def _live(self, name: str) -> tuple[Bools, Mapping[str, FieldType]]:
+    def indexed_series(self, name: str) -> tuple[Bools, list[Segment]]:
+        """Return ``live_series`` without the segments whose series are not in the index yet, and those segments.
+
+        The caller must unpin the segments.
+        """
+        state = self.state
+        with state.lock:
+            measurement = state.made.get(name)
+            if measurement is not None and not measurement.deleted_from:
+                segments = [segment for segment in measurement.segments if segment.run_series is None]
+                state.pin(segments)
+                return measurement.series.mask(), segments
+        return self.live_series(name), []
+
+    def live_contents(self, name: str) -> tuple[Bools, Mapping[str, FieldType]]:
         """Return the mask of ``live_series``, and the fields that have a value which is not deleted."""
         state = self.state
         while not state.dropped:

@@ -188,6 +188,7 @@ class Shard:
             state.head.written_s = self.written_s = now_s
             before = state.changes
             self._add(batch, state.head, fields)
+            state.write_changes += state.changes - before
             if batch.version >= self._compared_below and not _may_have_older_rows(batch):
                 self._newer_changes += state.changes - before
 

@@ -131,6 +131,8 @@ class ShardState:
         self.log_id = log_id
         self.head_bytes = 0
         self.changes = 0
+        self.write_changes = 0
+        """The part of ``changes`` that only inserted rows into a head."""
         self.file_changes = 0
         self.damages = 0
         self._resources = resources
@@ -335,6 +337,10 @@ class ShardState:
     def last_change(self, measurement: Measurement) -> int:
         """The count of changes at the last one of a measurement; needs the lock."""
         return self._changed[measurement.series.entry.number_of_measurement]
+
+    def changed_since(self, changes: int) -> Int64s:
+        """Return the numbers of the measurements that changed after a value of ``changes``; needs the lock."""
+        return self._changed.places_above(changes)
 
     def add_head_bytes(self, change_bytes: int) -> None:
         """Note that the rows in memory take more space, or less; needs the lock."""

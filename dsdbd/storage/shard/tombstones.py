@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, KeysView, Mapping, Sequence
 
 import numpy as np
 from msgspec.structs import replace
@@ -55,6 +55,11 @@ class ShardTombstones:
         """Tombstones that were appended to the file since all were written."""
         self._directory = directory
         self._shard_id = shard_id
+
+    @property
+    def measurements(self) -> KeysView[str]:
+        """The names of the measurements that have tombstones."""
+        return self._by_measurement.keys()
 
     def load(self, segments: Iterable[Segment], is_shared: Callable[[str], bool]) -> None:
         """Read the file. Raises OSError.

@@ -135,7 +135,7 @@ def test_answers_equal_those_computed_per_series(nodes: list[list[Series]], valu
 
 def grouped(statement: str, nodes: list[list[bytes]]) -> dict[tuple[str, ...], int]:
     """Counts by measurement and values of tags."""
-    parts = [show_partial(parse_one(statement), [IndexedShard(keys)], 0, lambda: False) for keys in nodes]
+    parts = [show_partial(parse_one(statement), [IndexedShard(keys)], 0, lambda: False).encode() for keys in nodes]
     found = list(show_finish(parse_one(statement), parts))
     places = [(one.name, *(one.tags or {}).values()) for one in found]
     assert places == sorted(places)
@@ -189,7 +189,7 @@ def test_answers_contain_every_series_once(nodes: list[list[Series]]) -> None:
 def test_limit_reduces_partial_results() -> None:
     shard = IndexedShard([b"m,h=%d" % number for number in range(5_000)])
     for statement in ("show series limit 3 offset 2", "show tag values with key = h limit 3 offset 2"):
-        part = show_partial(parse_one(statement), [shard], 0, lambda: False)
+        part = show_partial(parse_one(statement), [shard], 0, lambda: False).encode()
         content = msgspec.msgpack.decode(part)
         (texts,) = content["m"].values()
         assert len(texts) == 5
@@ -205,9 +205,9 @@ def test_cancelled_statements_end(statement: str) -> None:
 @settings(max_examples=examples(100))
 @given(st.binary(max_size=60))
 def test_foreign_bytes_are_refused(data: bytes) -> None:
-    for decode in (NameListing.decode, SeriesListing.decode):
+    for found in (NameListing(), SeriesListing()):
         try:
-            found = decode([data])
+            found.merge(data)
         except CorruptData as error:
             assert "cannot be decoded" in error.message
         else:
@@ -218,8 +218,8 @@ def test_foreign_bytes_are_refused(data: bytes) -> None:
 @given(st.integers(0, 10**6), st.integers(0, 255), st.booleans())
 def test_changed_bytes_are_refused_or_answered(at: int, byte: int, series: bool) -> None:
     statement = parse_one("show series exact cardinality" if series else "show series")
-    shard = IndexedShard([b"m,h=%d" % number for number in range(400)])
-    part = bytearray(show_partial(statement, [shard], 0, lambda: False))
+    shard = IndexedShard([b"m,h=%d" % number for number in range(4_200)])
+    part = bytearray(show_partial(statement, [shard], 0, lambda: False).encode())
     part[at % len(part)] = byte
     try:
         found = list(show_finish(statement, [bytes(part)]))
@@ -236,12 +236,12 @@ def test_codes_that_do_not_fit_their_values_are_refused(codes: list[int]) -> Non
         out.write_batch(batch)
     part = msgspec.msgpack.encode({"m": (2, {"h": (["a", "b"], sink.getvalue().to_pybytes())})})
     with pytest.raises(CorruptData, match="do not belong together"):
-        SeriesListing.decode([part])
+        SeriesListing().merge(part)
 
 
 def test_many_series_without_a_tag_are_refused() -> None:
     with pytest.raises(CorruptData, match="without any tag"):
-        SeriesListing.decode([msgspec.msgpack.encode({"m": (2, {})})])
+        SeriesListing().merge(msgspec.msgpack.encode({"m": (2, {})}))
 
 
 def test_counting_reads_tags_only() -> None:
@@ -251,4 +251,5 @@ def test_counting_reads_tags_only() -> None:
     for _ in range(3):
         found.add("m", index.subset("m", np.zeros(1, dtype=np.int64)))
     assert found.counts() == {"m": 1}
-    assert SeriesListing.decode([found.encode(), found.encode()]).counts() == {"m": 1}
+    found.merge(found.encode())
+    assert found.counts() == {"m": 1}

@@ -18,7 +18,7 @@ from dsdbd.errors import RequestError, ShardUnavailable
 from dsdbd.influxql import parse
 from dsdbd.meta.state import lookups
 from dsdbd.query.select_limits import CountingReader, check_series
-from dsdbd.storage import ShardSet
+from dsdbd.storage import CatalogReader, ShardSet
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -93,7 +93,8 @@ class LocalExecutor:
                 return b""
         if request.kind == "show":
             statement = cast("ast_show.SchemaStatement", parse(request.argument.decode())[0])
-            return query.show_partial(statement, readers, request.now_ns, cancelled)
+            catalogs = [CatalogReader(reader, self._storage.require().live_catalogs) for reader in readers]
+            return query.show_partial(statement, catalogs, request.now_ns, cancelled).encode()
         raise RequestError(f"unknown kind of read request {request.kind!r}; run equal versions on all nodes")
 
     def _with_limits(

@@ -1,0 +1,98 @@
+"""LiveCatalogs: keeps the live catalogs of recently used sets of shards current, within a memory limit."""
+
+from __future__ import annotations
+
+import threading
+from collections import OrderedDict
+from collections.abc import Sequence
+
+import msgspec
+
+from dsdbd.storage.live_catalog.contents import MeasurementContents
+from dsdbd.storage.nonblocking import check_may_read
+from dsdbd.storage.shard.schema import ShardSchema
+
+_SHARD_BYTES, _NAME_BYTES = 500, 80
+"""The memory of a live catalog for each of its shards, and for each measurement name."""
+
+
+class LiveCatalog(msgspec.Struct):
+    """The contents of one set of shards.
+
+    Attributes:
+        key: The IDs of the shards' schemas.
+        version: The schema version of the series catalog at which the contents are valid.
+        names: The sorted names of the measurements that have points.
+        contents: The measurements that have been read.
+        sizes_bytes: The memory of each entry of ``contents``.
+
+    """
+
+    key: tuple[int, ...]
+    version: int
+    names: list[str]
+    contents: dict[str, MeasurementContents]
+    sizes_bytes: dict[str, int]
+    size_bytes: int
+
+
+class LiveCatalogs:
+    """The live catalogs of a store; the least recently used ones are evicted. Thread-safe."""
+
+    def __init__(self, max_bytes: int) -> None:
+        self._max_bytes = max_bytes
+        self._lock = threading.Lock()
+        self._catalogs: OrderedDict[tuple[int, ...], LiveCatalog] = OrderedDict()
+        self._size_bytes = 0
+
+    def current(self, shards: Sequence[ShardSchema]) -> LiveCatalog:
+        """Return the live catalog of shards that share a series catalog. Raises OSError, Overloaded, WouldBlock."""
+        for shard in shards:
+            if shard.changes.reported != shard.state.changes:
+                shard.changes.report()
+        series_catalog = shards[0].state.catalog
+        # Read before the contents, so that a concurrent change invalidates them.
+        key, version = tuple([shard.id for shard in shards]), series_catalog.schema_version
+        with self._lock:
+            previous = self._catalogs.get(key)
+            if previous is not None and previous.version >= version:
+                self._catalogs.move_to_end(key)
+                return previous
+        check_may_read()
+        names = sorted(set[str]().union(*(shard.measurements() for shard in shards)))
+        with self._lock:
+            # The sizes first: an entry is added before its size.
+            sizes = {} if previous is None else dict(previous.sizes_bytes)
+            contents = {} if previous is None else {name: previous.contents[name] for name in sizes}
+            for name in () if previous is None else series_catalog.schema_changes_since(previous.version):
+                contents.pop(name, None)
+                sizes.pop(name, None)
+            size_bytes = _SHARD_BYTES * len(shards) + _NAME_BYTES * len(names) + sum(sizes.values())
+            catalog = LiveCatalog(key, version, names, contents, sizes, size_bytes)
+            replaced = self._catalogs.pop(key, None)
+            self._catalogs[key] = catalog
+            self._size_bytes += size_bytes - (0 if replaced is None else replaced.size_bytes)
+            self._evict(self._max_bytes)
+        return catalog
+
+    def account(self, catalog: LiveCatalog, name: str, size_bytes: int) -> None:
+        """Record the memory that a measurement's entry in ``catalog.contents`` has gained."""
+        with self._lock:
+            catalog.sizes_bytes[name] = catalog.sizes_bytes.get(name, 0) + size_bytes
+            catalog.size_bytes += size_bytes
+            if self._catalogs.get(catalog.key) is catalog:
+                self._size_bytes += size_bytes
+                self._evict(self._max_bytes)
+
+    def size_bytes(self) -> int:
+        """Return the memory of all live catalogs."""
+        return self._size_bytes
+
+    def shrink(self) -> None:
+        """Evict half of the live catalogs."""
+        with self._lock:
+            self._evict(self._size_bytes // 2)
+
+    def _evict(self, goal_bytes: int) -> None:
+        while self._size_bytes > goal_bytes:
+            self._size_bytes -= self._catalogs.popitem(last=False)[1].size_bytes

@@ -1,0 +1,229 @@
+"""CatalogReader: reads the names in a set of shards from their live catalog, for one SHOW statement."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator
+from typing import Any
+
+import numpy as np
+
+from dsdbd.model.columns import Bools, Int64s
+from dsdbd.model.predicate import EVERY_SERIES, TagPredicate
+from dsdbd.model.scan import MeasurementSummary, Piece, ScanRequest, SeriesSet
+from dsdbd.model.series import parse_key
+from dsdbd.storage.live_catalog.cache import LiveCatalog, LiveCatalogs
+from dsdbd.storage.live_catalog.contents import MeasurementContents, find_contents
+from dsdbd.storage.live_catalog.segment_tags import read_matching
+from dsdbd.storage.live_catalog.time_bounds import have_points
+from dsdbd.storage.nonblocking import check_may_read, check_may_scan
+from dsdbd.storage.reading.shard_set import ShardSet
+from dsdbd.storage.segment.reader import Segment
+from dsdbd.storage.shard.state import ShardState
+
+MAX_LISTED_STRINGS = 4_096
+"""The live catalog keeps up to this many values of a tag key, or series keys of a measurement."""
+_MAX_PARSED_SERIES = 8
+"""The keys of up to this many series are parsed, because a series index takes far more time and memory."""
+_MEASUREMENT_BYTES, _NAME_BYTES, _STRING_BYTES = 1_200, 120, 64
+"""The memory of a measurement's contents, of each field or tag key, and of a listed string besides its characters."""
+_SELECTION_COST, _STRING_COST = 1_000, 10
+"""Selecting series in an index, and returning a string, take about as long as scanning this many values."""
+
+
+class CatalogReader:
+    """A shard reader whose names come from the live catalog. Callers must not modify the results.
+
+    Every method can raise OSError, Overloaded and WouldBlock.
+    """
+
+    def __init__(self, shards: ShardSet, catalogs: LiveCatalogs) -> None:
+        self._shards = shards
+        self._catalogs = catalogs
+        self._schemas = [span.schema for span in shards.spans]
+        self._series_catalog = self._schemas[0].state.catalog
+        self._current: LiveCatalog | None = None
+
+    @property
+    def _catalog(self) -> LiveCatalog:
+        # Not a cached_property, whose lock in Python 3.11 would make the event loop wait for other readers.
+        if self._current is None:
+            self._current = self._catalogs.current(self._schemas)
+        return self._current
+
+    def between(self, min_ns: int, max_ns: int) -> CatalogReader | None:
+        """Return a reader of the shards that overlap an inclusive time range, or None if there are none."""
+        within = self._shards.between(min_ns, max_ns)
+        if within is None:
+            return None
+        return self if within is self._shards else CatalogReader(within, self._catalogs)
+
+    def scan(self, request: ScanRequest) -> Iterator[Piece]:
+        """Yield rows, like ``ShardSet.scan``."""
+        return self._shards.scan(request)
+
+    def measurements(self) -> list[str]:
+        """Return the sorted names of the measurements that have points."""
+        return self._catalog.names
+
+    def load(self, names: Collection[str]) -> None:
+        """Add the given measurements to the live catalog, which is much faster than adding them one by one."""
+        catalog = self._catalog
+        missing = {name for name in names if name not in catalog.contents}
+        if missing:
+            check_may_read()
+            for name, one in find_contents(self._schemas, missing).items():
+                if catalog.contents.setdefault(name, one) is one:
+                    size_bytes = _NAME_BYTES * (len(one.summary.fields) + len(one.summary.tags)) + one.numbers.nbytes
+                    self._catalogs.account(catalog, name, _MEASUREMENT_BYTES + size_bytes)
+
+    def _contents(self, name: str) -> MeasurementContents:
+        contents = self._catalog.contents
+        if name not in contents:
+            self.load([name])
+        return contents[name]
+
+    def summary(self, measurement: str) -> MeasurementSummary:
+        """Return the fields and tag keys of a measurement, without extents."""
+        return self._contents(measurement).summary
+
+    # --- series
+
+    def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
+        """Return the series that match the predicate and have points."""
+        return self._select(measurement, predicate, self._all_live(measurement))
+
+    def series_between(self, measurement: str, predicate: TagPredicate, min_ns: int, max_ns: int) -> SeriesSet | None:
+        """Return the matching series with a point in an inclusive time range, or None if only a scan can tell."""
+        series = self.series(measurement, predicate)
+        if not len(series):
+            return series
+        present = have_points([one.state for one in self._schemas], measurement, series.numbers, min_ns, max_ns)
+        if present is None:
+            return None
+        return self._series_catalog.entry(measurement).index.subset(measurement, series.numbers[present])
+
+    def is_within(self, min_ns: int, max_ns: int) -> bool:
+        """Return whether an inclusive time range covers all of the shards."""
+        return all(min_ns <= span.start_ns and span.end_ns - 1 <= max_ns for span in self._shards.spans)
+
+    def tags(self, measurement: str, predicate: TagPredicate, accepts: Callable[[str], bool]) -> Iterator[SeriesSet]:
+        """Yield the matching series in sets that can overlap, without waiting for the series index to be rebuilt.
+
+        A set is only guaranteed to have the tags whose keys are accepted, and can lack series keys.
+        """
+        pinned: list[tuple[ShardState, Segment]] = []
+        try:
+            yield self._select(measurement, predicate, self._live(measurement, pinned))
+            for state, segment in pinned:
+                if (series := read_matching(state, segment, predicate, [*filter(accepts, segment.tags)])) is not None:
+                    yield series
+        finally:
+            for state, segment in pinned:
+                state.unpin([segment])
+
+    def _select(self, measurement: str, predicate: TagPredicate, live: Bools) -> SeriesSet:
+        entry = self._series_catalog.find(measurement)
+        if entry is None:
+            return SeriesSet.of(measurement, [])
+        if not entry.has_index:
+            check_may_read()
+        check_may_scan(_SELECTION_COST + _STRING_COST * len(entry))
+        if predicate == EVERY_SERIES:
+            return entry.index.subset(measurement, np.flatnonzero(live))
+        numbers = entry.index.select(predicate)
+        numbers = numbers[numbers < len(live)]
+        return entry.index.subset(measurement, numbers[live[numbers]])
+
+    def _all_live(self, measurement: str) -> Bools:
+        """Return whether each series number has points, after adding the series of all segments to the index."""
+        return self._live(measurement, None)
+
+    def _live(self, measurement: str, pinned: list[tuple[ShardState, Segment]] | None) -> Bools:
+        """Return whether each series number has points.
+
+        Segments that are not in the index yet are pinned and appended to ``pinned``, or indexed if that is None.
+        """
+        contents = self._contents(measurement)
+        if contents.live is not None:
+            return contents.live
+        check_may_read()
+        live: Bools = np.zeros(int(contents.numbers.max(initial=-1)) + 1, np.bool_)
+        live[contents.numbers] = True
+        for position in contents.tables:
+            schema = self._schemas[position]
+            if pinned is None:
+                mask = schema.live_series(measurement)
+            else:
+                mask, segments = schema.indexed_series(measurement)
+                pinned += [(schema.state, segment) for segment in segments]
+            if len(mask) > len(live):
+                live, mask = mask.copy(), live
+            live[: len(mask)] |= mask
+        if not pinned:
+            contents.live = live
+            self._catalogs.account(self._catalog, measurement, live.nbytes)
+        return live
+
+    # --- lists without a condition
+
+    def add_tag_values(
+        self, measurement: str, accepts: Callable[[str], bool], add: Callable[[str, dict[str, Any]], None]
+    ) -> None:
+        """Call ``add`` with the measurement and the values of its accepted tag keys, in parts that can overlap.
+
+        The values are distinct within a part. They are a list, or an Arrow array if there are many.
+        """
+        contents = self._contents(measurement)
+        known, tags = contents.tag_values, contents.summary.tags
+        try:
+            listed = {key: known[key] for key in tags if accepts(key)}
+        except KeyError:
+            check_may_read()
+        else:
+            add(measurement, listed)
+            return
+        found: dict[str, set[str]] = {key: set() for key in tags if accepts(key) and key not in known}
+        for part in self._read_tag_values(measurement, accepts):
+            add(measurement, part)
+            for key in part.keys() & found.keys():
+                if len(part[key]) <= MAX_LISTED_STRINGS:
+                    found[key].update(part[key] if isinstance(part[key], list) else part[key].to_pylist())
+                if max(len(part[key]), len(found[key])) > MAX_LISTED_STRINGS:
+                    del found[key]
+        for key, values in found.items():
+            known[key] = self._listed(measurement, values)
+
+    def _read_tag_values(self, measurement: str, accepts: Callable[[str], bool]) -> Iterator[dict[str, Any]]:
+        if (numbers := self._few_numbers(measurement)) is not None:
+            series = [parse_key(key) for key in self._series_catalog.entry(measurement).keys(numbers)]
+            keys = {key for one in series for key, _ in one.tags if accepts(key)}
+            yield {key: list({one.tag(key) for one in series} - {""}) for key in keys}
+            return
+        for part in self.tags(measurement, EVERY_SERIES, accepts):
+            yield {key: part.present(key).distinct() for key in part.tags if accepts(key)}
+
+    def series_keys(self, measurement: str, limit: int) -> Any:
+        """Return a measurement's series keys as a list or an Arrow array; at least the first ``limit``, or all if 0."""
+        contents = self._contents(measurement)
+        if contents.series_keys is None:
+            check_may_read()
+            numbers = np.flatnonzero(self._all_live(measurement))
+            entry = self._series_catalog.entry(measurement)
+            if len(numbers) > MAX_LISTED_STRINGS:
+                series = entry.index.subset(measurement, numbers)
+                return series.first_keys(limit) if limit else series.distinct_keys()
+            contents.series_keys = self._listed(measurement, [key.decode() for key in entry.keys(numbers)])
+        return contents.series_keys
+
+    def _few_numbers(self, measurement: str) -> Int64s | None:
+        """Return the series numbers of a measurement that has very few series and no segment to read."""
+        contents = self._contents(measurement)
+        if len(self._series_catalog.entry(measurement)) > _MAX_PARSED_SERIES or any(
+            self._schemas[position].state.has_unnumbered_series(measurement) for position in contents.tables
+        ):
+            return None
+        return np.flatnonzero(self._all_live(measurement)) if contents.tables else contents.numbers
+
+    def _listed(self, measurement: str, strings: Collection[str]) -> list[str]:
+        self._catalogs.account(self._catalog, measurement, sum(map(len, strings)) + _STRING_BYTES * len(strings))
+        return sorted(strings)

@@ -1,0 +1,74 @@
+"""Reads the tags of series from the run tables of segments that are not in the series index yet."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+
+import numpy as np
+import pyarrow.compute as pc
+import re2
+
+from dsdbd.errors import CorruptData
+from dsdbd.model.columns import Bools
+from dsdbd.model.predicate import AllOf, TagEquals, TagMatches, TagPredicate
+from dsdbd.model.scan import SeriesSet, TagColumn
+from dsdbd.model.string_dictionary import StringDictionary
+from dsdbd.storage.blocks.block import DamagedBlock
+from dsdbd.storage.index.tag_values import large_text
+from dsdbd.storage.segment.reader import Segment
+from dsdbd.storage.shard.state import ShardState
+
+
+def read_matching(
+    state: ShardState, segment: Segment, predicate: TagPredicate, keys: Collection[str]
+) -> SeriesSet | None:
+    """Return the matching series of a pinned segment, with the given tags and without series keys.
+
+    Return None if the segment is corrupt, in which case it is quarantined, or if the shard was removed. Raises OSError.
+    """
+    try:
+        count, tags = segment.read_some_tags({*keys, *_keys_of(predicate)})
+    except CorruptData as error:
+        with state.lock:
+            measurement = state.measurement(segment.measurement)
+        state.quarantine(measurement, DamagedBlock(error.message, segment))
+        return None
+    except FileNotFoundError:
+        if not state.dropped:
+            raise
+        return None
+    rows = np.flatnonzero(_matches(predicate, tags, count))
+    chosen = {key: tags[key] for key in keys if key in tags}
+    if len(rows) < count:
+        chosen = {key: TagColumn(column.codes[rows], column.values) for key, column in chosen.items()}
+    return SeriesSet(segment.measurement, (), rows, chosen)
+
+
+def _keys_of(predicate: TagPredicate) -> Iterator[str]:
+    if isinstance(predicate, TagEquals | TagMatches):
+        yield predicate.key
+    else:
+        for part in predicate.parts:
+            yield from _keys_of(part)
+
+
+def _matches(predicate: TagPredicate, tags: Mapping[str, TagColumn], count: int) -> Bools:
+    """Evaluate a predicate for each series. An absent tag is the empty string."""
+    if not isinstance(predicate, TagEquals | TagMatches):
+        is_all = isinstance(predicate, AllOf)
+        mask: Bools = np.full(count, is_all)
+        for part in predicate.parts:
+            (np.logical_and if is_all else np.logical_or)(mask, _matches(part, tags, count), out=mask)
+        return mask
+    column = tags.get(predicate.key)
+    if column is None:
+        column = TagColumn(np.full(count, -1, np.int32), ())
+    values = StringDictionary.of(column.values).array
+    if isinstance(predicate, TagEquals):
+        matching, matches_absent = pc.equal(values, large_text(predicate.value)), not predicate.value
+    else:
+        matching = pc.match_substring_regex(values, predicate.pattern)
+        matches_absent = re2.search(predicate.pattern, "") is not None
+    # The code of an absent tag is -1, which selects the last element.
+    by_code: Bools = np.append(matching.to_numpy(zero_copy_only=False), matches_absent) != predicate.negated
+    return by_code[column.codes]

@@ -1,0 +1,72 @@
+"""Decides which series have points in a time range from the first and last timestamps of their runs."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import numpy as np
+
+from dsdbd.model.columns import Bools, Int64s
+from dsdbd.storage.blocks.value_table import field_bounds, series_of
+from dsdbd.storage.measurement.head_table import READER_ROWS
+from dsdbd.storage.nonblocking import check_may_read, check_may_scan, locked
+from dsdbd.storage.shard.state import ShardState
+
+_SHARD_COST = 1_000
+"""Inspecting a shard takes about as long as scanning this many values."""
+_Runs = tuple[Int64s, Int64s, Int64s]
+"""The series number, first timestamp and last timestamp of each run."""
+
+
+def have_points(states: Sequence[ShardState], name: str, numbers: Int64s, min_ns: int, max_ns: int) -> Bools | None:
+    """Return whether each series has a point in an inclusive time range, or None if only a scan can tell.
+
+    The shards must be loaded. Raises OSError, WouldBlock.
+    """
+    entry = states[0].catalog.entry(name)
+    present: Bools = np.zeros(len(entry), np.bool_)
+    undecided = present.copy()
+    for state in reversed(states):
+        runs = _runs(state, name)
+        if runs is None:
+            undecided[:] = True
+        elif runs:
+            check_may_scan(_SHARD_COST + sum(len(part[0]) for part in runs))
+            series, first_ns, last_ns = map(np.concatenate, zip(*runs, strict=True))
+            # A concurrent write can have added series.
+            overlaps = (first_ns <= max_ns) & (last_ns >= min_ns) & (series < len(present))
+            encloses = (first_ns < min_ns) & (last_ns > max_ns)
+            present[series[overlaps & ~encloses]] = True
+            undecided[series[overlaps & encloses]] = True
+            if present[numbers].all():
+                break
+    return None if (undecided & ~present)[numbers].any() else present[numbers]
+
+
+def _runs(state: ShardState, name: str) -> list[_Runs] | None:
+    """Return the runs of a measurement in a shard, or None if some of their rows may be deleted or not indexed."""
+    with locked(state.lock):
+        tables = [head.dense[name] for head in state.heads() if name in head.dense]
+    for table in tables:
+        table.sort_new_rows(state.lock, state.add_head_bytes, READER_ROWS)
+    if state.has_unnumbered_series(name):
+        check_may_read()
+        state.number_series(name)
+    with locked(state.lock):
+        measurement, heads = state.made.get(name), state.heads()
+        is_deleted = name in state.tombstones.measurements or (measurement is not None and measurement.deleted_from)
+        if is_deleted or state.has_unnumbered_series(name):
+            return None
+        blocks = [block for head in heads if name in head.dense for block in head.dense[name].snapshot()]
+        segments = () if measurement is None else measurement.segments
+        found = [(one.series, one.first_ns, one.last_ns) for one in (block.runs() for block in (*segments, *blocks))]
+        fields = state.fields.numbers_of(name)
+        for file in state.shared:
+            slices, bounds = filter(None, map(file.columns_of, fields)), file.bounds
+            found += [(series_of(file.columns[at]), bounds.first_ns[at], bounds.last_ns[at]) for at in slices]
+        for head in heads:
+            columns, first_ns, last_ns = head.values.column_times()
+            for start, stop in field_bounds(columns, fields):
+                # Copies, because the next reader updates the timestamps in place.
+                found.append((series_of(columns[start:stop]), first_ns[start:stop].copy(), last_ns[start:stop].copy()))
+        return found

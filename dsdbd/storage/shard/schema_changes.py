@@ -1,0 +1,82 @@
+"""SchemaChanges: finds the measurements whose series or fields may have changed in a shard."""
+
+from __future__ import annotations
+
+import weakref
+
+import numpy as np
+
+from dsdbd.model.columns import Int64s
+from dsdbd.storage.blocks.value_table import fields_of
+from dsdbd.storage.measurement.head import Head
+from dsdbd.storage.nonblocking import check_may_read, check_may_scan, locked
+from dsdbd.storage.shard.state import ShardState
+
+_MEASUREMENT_COST = 20
+"""Inspecting a measurement takes about as long as scanning this many values."""
+
+
+class SchemaChanges:
+    """Reports the schema changes of one shard to its series catalog. Readers call it, so writes pay nothing for it.
+
+    If all changes since the last report are writes to the same head, only the measurements that gained a series or a
+    field are reported. Otherwise, for example after a delete or a flush, all changed measurements are reported.
+
+    Attributes:
+        reported: The value of ``ShardState.changes`` at the last report.
+
+    """
+
+    def __init__(self, state: ShardState) -> None:
+        self.reported = -1
+        self._state = state
+        self._other_changes = 0
+        self._head: weakref.ref[Head] | None = None
+        self._columns: Int64s = np.empty(0, np.int64)
+        self._sizes: dict[str, tuple[int, int]] = {}
+        """The numbers of series and fields of the measurements with dense rows in the head."""
+
+    def report(self) -> None:
+        """Load the shard, and report the changes since the last call. Raises OSError, Overloaded, WouldBlock."""
+        state, catalog = self._state, self._state.catalog
+        if not state.loaded:
+            check_may_read()
+            state.load()
+        with locked(state.lock):
+            head, other_changes = state.head, state.changes - state.write_changes
+            changed = state.changed_since(max(self.reported, 0))
+            check_may_scan(_MEASUREMENT_COST * len(changed))
+            if head is None:
+                self._columns, self._sizes = np.empty(0, np.int64), {}
+            elif self._head is None or self._head() is not head or other_changes != self._other_changes:
+                self._columns = head.values.columns()
+                self._sizes = {name: self._size(name) for name in head.dense}
+            else:
+                changed = self._grown(head, changed)
+            if len(changed):
+                catalog.note_schema_changes(changed)
+            self._head, self._other_changes = None if head is None else weakref.ref(head), other_changes
+            self.reported = state.changes
+
+    def _grown(self, head: Head, written: Int64s) -> Int64s:
+        """Return the written measurements that may have gained a series or a field."""
+        state, numbers = self._state, self._state.catalog.fields
+        columns = head.values.columns()  # first, because it can raise WouldBlock
+        grown: list[int] = []
+        if columns is not self._columns:
+            grown += numbers.measurements_of(fields_of(np.setdiff1d(columns, self._columns, True))).tolist()
+            self._columns = columns
+        for number in written.tolist():
+            name = numbers.measurement_name(number)
+            measurement = state.made.get(name)
+            # After a delete, any write can bring a series or a field back.
+            if measurement.deleted_from if measurement is not None else name in state.tombstones.measurements:
+                grown.append(number)
+            elif name in head.dense and self._sizes.get(name) != (size := self._size(name)):
+                self._sizes[name] = size
+                grown.append(number)
+        return np.array(grown, np.int64)
+
+    def _size(self, name: str) -> tuple[int, int]:
+        measurement = self._state.made[name]
+        return measurement.series.count, len(measurement.types)
