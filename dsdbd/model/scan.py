@@ -135,6 +135,8 @@ class SeriesSet(msgspec.Struct, frozen=True):
         if isinstance(self.tags, TagColumns):
             return self.tags.present(tag_key)
         column = self.tags[tag_key]
+        if column.codes.min(initial=0) >= 0:
+            return column
         return TagColumn(column.codes[column.codes >= 0], column.values)
 
     def texts(self, tag_key: str) -> list[str]:

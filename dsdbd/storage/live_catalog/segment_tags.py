@@ -10,7 +10,7 @@ import re2
 
 from dsdbd.errors import CorruptData
 from dsdbd.model.columns import Bools
-from dsdbd.model.predicate import AllOf, TagEquals, TagMatches, TagPredicate
+from dsdbd.model.predicate import EVERY_SERIES, AllOf, TagEquals, TagMatches, TagPredicate
 from dsdbd.model.scan import SeriesSet, TagColumn
 from dsdbd.model.string_dictionary import StringDictionary
 from dsdbd.storage.blocks.block import DamagedBlock
@@ -22,7 +22,7 @@ from dsdbd.storage.shard.state import ShardState
 def read_matching(
     state: ShardState, segment: Segment, predicate: TagPredicate, keys: Collection[str]
 ) -> SeriesSet | None:
-    """Return the matching series of a pinned segment, with the given tags and without series keys.
+    """Return the matching series of a pinned segment, with the given tags and without series keys or numbers.
 
     Return None if the segment is corrupt, in which case it is quarantined, or if the shard was removed. Raises OSError.
     """
@@ -37,10 +37,11 @@ def read_matching(
         if not state.dropped:
             raise
         return None
-    rows = np.flatnonzero(_matches(predicate, tags, count))
     chosen = {key: tags[key] for key in keys if key in tags}
-    if len(rows) < count:
-        chosen = {key: TagColumn(column.codes[rows], column.values) for key, column in chosen.items()}
+    if predicate == EVERY_SERIES:
+        return SeriesSet(segment.measurement, (), np.broadcast_to(np.int64(0), count), chosen)
+    rows = np.flatnonzero(_matches(predicate, tags, count))
+    chosen = {key: TagColumn(column.codes[rows], column.values) for key, column in chosen.items()}
     return SeriesSet(segment.measurement, (), rows, chosen)
 
 
@@ -71,4 +72,4 @@ def _matches(predicate: TagPredicate, tags: Mapping[str, TagColumn], count: int)
         matches_absent = re2.search(predicate.pattern, "") is not None
     # The code of an absent tag is -1, which selects the last element.
     by_code: Bools = np.append(matching.to_numpy(zero_copy_only=False), matches_absent) != predicate.negated
-    return by_code[column.codes]
+    return by_code.take(column.codes)
