@@ -277,6 +277,29 @@ def test_only_new_series_and_fields_invalidate(tmp_path: Path, as_samples: bool)
         assert (is_current("m"), is_current("n")) == (False, True)
 
 
+@pytest.mark.parametrize("as_samples", [True, False])
+def test_series_that_the_head_does_not_reveal_are_listed(tmp_path: Path, as_samples: bool) -> None:
+    shard, catalogs = make_shard(tmp_path, pytest.fail), LiveCatalogs(1 << 20)
+
+    def write(version: int, host: str) -> None:
+        insert(shard, batch_of(version, [Cell("m", host, WIDTH, "f")], as_samples=as_samples))
+
+    def hosts() -> list[str]:
+        return [host for _, host in show("SHOW TAG VALUES WITH KEY = host", [shard], catalogs)["m"]]
+
+    write(1, "a")
+    insert(shard, batch_of(1, [Cell("n", "a", WIDTH, "f")], as_samples=as_samples))
+    assert hosts() == ["a"]
+    write(2, "flushed")
+    shard.flush()
+    write(3, "a")
+    assert hosts() == ["a", "flushed"]
+    shard.delete(Tombstone("m", TagEquals("host", "a"), MIN_NS, MAX_NS, 4))
+    assert hosts() == ["flushed"]
+    write(5, "a")
+    assert hosts() == ["a", "flushed"]
+
+
 def reopened(directory: Path, hosts: Sequence[str], problems: list[str]) -> Shard:
     """Return a shard that was just opened, with the hosts in two overlapping segments."""
     shard = make_shard(directory, problems.append, shared_values=0)
