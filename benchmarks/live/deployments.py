@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from benchmarks._cluster import DATABASE, WRITE_PATH, create_database
 from benchmarks._program import print_progress
 from benchmarks.tsbs.systems import Dsdb, Influxdb, System, VictoriaMetrics
-from tests.live.daemons import wait_until
+from tests.live.daemons import Daemon, wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -60,6 +60,13 @@ LAYOUTS = {
         Layout("victoria-metrics", "VictoriaMetrics", VictoriaMetrics),
     )
 }
+
+
+def _has_compared_replicas(node: Daemon) -> bool:
+    """Return whether a restarted node has compared its replicas. Until then, its queries wait for a read repair."""
+    owns_shards = (node.root / "data" / DATABASE).exists()
+    has_started = node.metric("dsdb_repair_comparisons_total") > 0
+    return not owns_shards or (has_started and node.metric("dsdb_repair_unequal_shards") == 0)
 
 
 class Deployment:
@@ -125,6 +132,8 @@ class Deployment:
             server.wait_ready()
         for daemon in self._daemons:
             wait_until(lambda node=daemon: node.get("/health").json["status"] == "pass", "the node is healthy", 120)
+        if self.layout.nodes > 1 and not self._is_loading:
+            wait_until(lambda: all(map(_has_compared_replicas, self._daemons)), "replicas are compared", 120, 0.2)
         if self.layout.secured:
             self._daemons[0].rows(f"CREATE USER {_USER} WITH PASSWORD '{_PASSWORD}' WITH ALL PRIVILEGES")
 

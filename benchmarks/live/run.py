@@ -122,12 +122,13 @@ class Run:
         if layout.system is Influxdb:
             path.write_text(json.dumps(traffic.results()[0]))
         elif layout.system is Dsdb:
-            self.compared.setdefault(layout.name, 0)
+            count = 0
             if path.exists():
                 expected = json.loads(path.read_text())
                 for results in traffic.results():
                     require_equal(results, expected)
-                    self.compared[layout.name] += len(results)
+                    count += len(results)
+            self.compared[layout.name] = self.compared.get(layout.name, 0) + count
 
 
 def require_equal(results: dict[str, str], expected: dict[str, str]) -> None:

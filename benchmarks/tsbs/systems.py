@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import compileall
 import dataclasses
+import functools
 import json
 import re
 import shutil
@@ -30,6 +31,7 @@ _STOP_TIMEOUT_S = 900.0
 _SETTLE_TIMEOUT_S = 900.0
 
 
+@functools.cache
 def compile_modules() -> None:
     """Compile the daemon's modules, as an installation does: otherwise each start may compile those that changed."""
     compileall.compile_dir(Path(dsdbd.__file__).parent, quiet=1)
