@@ -6,8 +6,10 @@ HEADERS = {
     "dsdbd/inputs/prometheus/compiled": ["request_reader.hpp", "../../model/line_protocol/text.hpp"],
     "dsdbd/model/compiled_digest": [],
     "dsdbd/model/line_protocol/compiled": ["body_reader.hpp", "series_key.hpp", "tables.hpp", "text.hpp"],
+    "dsdbd/query/execution/compiled_buckets": [],
     "dsdbd/query/functions/compiled_search": ["parameter_search.hpp"],
     "dsdbd/query/output/compiled_rows": ["row_writer.hpp"],
+    "dsdbd/storage/scan/compiled_scan": ["small_scan.hpp"],
 }
 
 setup(

@@ -173,9 +173,9 @@ MAX_REGEX_REPETITIONS = 1_000
 four times as long for twice as many."""
 MAX_REGEX_BYTES = 1 << 20
 """Memory of a compiled regular expression; RE2 refuses larger ones."""
-MAX_CACHED_STATEMENTS = 256
-"""Query texts whose parsed statements are cached, because dashboards repeat them: at most about 100 kB of syntax tree
-each."""
+MAX_STATEMENT_CACHE_BYTES = 8 << 20
+"""Size of each of the three caches that spare repeated queries from parsing, planning and a schema request. Each holds
+several hundred query shapes."""
 MAX_CACHED_STATEMENT_CHARS = 2_000
 """Longer query texts, and those with longer bound parameters, are parsed each time: they rarely come twice."""
 
@@ -233,6 +233,9 @@ MAX_REMOTE_READ_BYTES = 64 << 20
 """One answer to a remote read of Prometheus, some three million samples, which is in memory until it is complete."""
 MAX_REMOTE_READ_BYTES_HELD = 256 << 20
 """The same of all that one node holds at once, four of the largest; a further one is refused with 503."""
+MAX_RUNNING_QUERIES = 1_000
+"""InfluxQL and SQL queries that run or wait on one node. Further queries are rejected with status 503, so that a
+flood of queries cannot exhaust the memory."""
 MAX_ASYNC_QUERIES = 100
 """Requests with ``async=true`` that run on one node at once: no client waits for them, so nothing else limits them."""
 

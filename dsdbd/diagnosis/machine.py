@@ -30,6 +30,8 @@ _COMPILED = {
     "remote write": "dsdbd.inputs.prometheus.compiled",
     "holt_winters": "dsdbd.query.functions.compiled_search",
     "JSON answers": "dsdbd.query.output.compiled_rows",
+    "small scans": "dsdbd.storage.scan.compiled_scan",
+    "aggregates": "dsdbd.query.execution.compiled_buckets",
 }
 
 

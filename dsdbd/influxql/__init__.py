@@ -5,9 +5,8 @@ parses back to the same tree: column names, SHOW QUERIES, error messages and the
 from there. Error texts and their positions are those of InfluxDB 1.x, because clients compare them.
 
 Queries build on four more modules: ``where`` splits a condition into a time range and the rest, ``constant_folding``
-computes ``now() - 1h``, ``privileges`` says which rights a statement needs, and ``query_template`` separates a text
-from its string literals, so that a plan is reused for other times and tag values. ``parse`` answers repeated texts from
-``statement_cache``.
+computes ``now() - 1h``, ``privileges`` lists the privileges that a statement needs, and ``statement_cache`` parses each
+query shape only once.
 
 Everything here is pure: time arrives as an argument.
 """

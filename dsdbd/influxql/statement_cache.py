@@ -1,80 +1,200 @@
-"""Cache of parsed statements: dashboards send the same few texts again and again."""
+"""Caches parsed statements by their shape, because dashboards repeat them with other times, tag values and patterns.
+
+The shape of a query is its text without its parameters: strings, regular expressions after ``=~`` and ``!~``, numbers
+of at least ten digits, and quoted measurement names. A shape is parsed once with a unique marker in place of each
+parameter. If every marker becomes a complete literal of the syntax tree, any other value of the same kind is a complete
+token as well, and it only has to be inserted into the tree. All other queries are cached by their exact text.
+
+An entry depends on nothing but its key, so it is never invalidated.
+"""
 
 from __future__ import annotations
 
-import threading
-from collections.abc import Mapping
-from typing import Final, TypeAlias
+import re
+from collections.abc import Callable, Hashable, Mapping, Sequence
+from typing import Any, Final, TypeAlias
 
-from dsdbd.influxql.ast import Select, Statement
+import msgspec
+
+from dsdbd.errors import QueryParseError
+from dsdbd.influxql import ast
 from dsdbd.influxql.ast_show import SchemaStatement
+from dsdbd.influxql.durations import UNIT_NS
+from dsdbd.influxql.parser.lexer import Lexer
+from dsdbd.influxql.parser.regexes import check_regex
 from dsdbd.influxql.parser.statements import parse as parse_text
-from dsdbd.limits import MAX_CACHED_STATEMENT_CHARS, MAX_CACHED_STATEMENTS
+from dsdbd.limits import MAX_CACHED_STATEMENT_CHARS, MAX_STATEMENT_CACHE_BYTES
+from dsdbd.model.memo import BoundedCache
 
-_Key: TypeAlias = tuple[str, str]
+_Statements: TypeAlias = tuple[ast.Statement, ...]
+_Binder: TypeAlias = Callable[[Sequence[str]], Any]
+"""Builds a node of the syntax tree from the parameters of a query. Raises ValueError if a parameter is invalid."""
+
+# Each alternative starts with a character, which lets the search skip to the candidates.
+_PARAMETER: Final = re.compile(
+    r"""(
+        '(?<![Zz]\(')(?<!\w')[^'\\\n]*'
+      | /(?:(?<=~/)|(?<=~\ /))(?![*/])[^/\\\n]*+(?:(?:\\/|\\)[^/\\\n]*+)*+/
+      | [0-9](?<![\w.][0-9])[0-9]{9,18}(?:ns|u|ms|s)?(?![\w.])
+      | "(?:(?<=[\ \n][Ff][Rr][Oo][Mm]\ ")|(?<="\."))[^"\\\n]+"(?![^\ \n])
+    )""",
+    re.VERBOSE,
+)
+_DIGITS: Final = "0123456789"
+_KINDS: Final = str.maketrans(_DIGITS + "u", "0" * len(_DIGITS) + "s")
+"""The last character of a parameter identifies its kind."""
+_FIRST_MARKER: Final = 9_100_000_000_000_000_001
+_MAX_INT64: Final = 2**63 - 1
 _SCALARS: Final = frozenset({str, int, float, bool})
+_BYTES_PER_CHAR: Final = 60
+"""An upper bound on the memory of a syntax tree."""
+_ENTRY_BYTES: Final = 1_000
+
+_cache: Final[BoundedCache[Hashable, _Binder]] = BoundedCache(MAX_STATEMENT_CACHE_BYTES)
 
 
-def parse(text: str, params: Mapping[str, object] | None = None) -> tuple[Statement, ...]:
-    """Parse a text as ``dsdbd.influxql.parser.statements.parse`` does, or return its cached statements.
+def parse(text: str, params: Mapping[str, object] | None = None) -> _Statements:
+    """Return the statements that ``dsdbd.influxql.parser.statements.parse`` returns. Thread-safe.
 
-    Statements are immutable, so callers and threads may share them. Only SELECT and the SHOW statements answered by
-    shards are cached: some others contain passwords, and none is frequent.
+    Statements are immutable, so callers may share them. Only SELECT and the SHOW statements about stored points are
+    cached: some others contain passwords, and none is frequent.
 
     Raises:
-        QueryParseError: as the parser does; errors are not cached.
+        QueryParseError: The query is invalid. Errors are not cached.
 
     """
-    key = _cache_key(text, params)
-    if key is None:
+    if len(text) > MAX_CACHED_STATEMENT_CHARS:
         return parse_text(text, params)
-    statements = _cache.get(key)
-    if statements is None:
-        statements = parse_text(text, params)
-        if all(isinstance(statement, Select | SchemaStatement) for statement in statements):
-            _cache.put(key, statements)
+    if params:
+        bound = _key_of_params(params)
+        return parse_text(text, params) if bound is None else _parse_exact(text, params, bound)
+    parts = _PARAMETER.split(Lexer(text).text)
+    values = parts[1::2]
+    shape = ("".join([value[-1] for value in values]).translate(_KINDS), *parts[::2])
+    binder = _cache.get(shape)
+    if binder is not None:
+        try:
+            text.encode()
+            statements: _Statements = binder(values)
+        except ValueError:
+            return _parse_exact(text, None, "")
+        return statements
+    statements = parse_text(text)
+    if _may_cache(statements):
+        _cache.put(shape, _shape_binder(parts, statements), _size_bytes(text))
     return statements
 
 
-def _cache_key(text: str, params: Mapping[str, object] | None) -> _Key | None:
-    """Cache key of a text and its parameters; None for a long text, or parameters of other types than plain values."""
-    if len(text) > MAX_CACHED_STATEMENT_CHARS:
-        return None
-    if not params:
-        return text, ""
+def _parse_exact(text: str, params: Mapping[str, object] | None, bound: str) -> _Statements:
+    key = None, text, bound
+    binder = _cache.get(key)
+    statements: _Statements = parse_text(text, params) if binder is None else binder(())
+    if binder is None and _may_cache(statements):
+        _cache.put(key, lambda _: statements, _size_bytes(text + bound))
+    return statements
+
+
+def _may_cache(statements: _Statements) -> bool:
+    return all(isinstance(statement, ast.Select | SchemaStatement) for statement in statements)
+
+
+def _size_bytes(text: str) -> int:
+    return _ENTRY_BYTES + _BYTES_PER_CHAR * len(text)
+
+
+def _key_of_params(params: Mapping[str, object]) -> str | None:
+    """Return the cache key of bound parameters; None if they are long or are not plain values."""
     if type(params) is not dict:
         return None
     for value in params.values():
         inner = value.values() if type(value) is dict else (value,)
         if not _SCALARS.issuperset(map(type, inner)):
             return None
-    bound = repr(params)  # distinguishes 1, 1.0, True and '1', which may be equal as keys
-    return (text, bound) if len(bound) <= MAX_CACHED_STATEMENT_CHARS else None
+    bound = repr(params)  # This distinguishes 1, 1.0 and True, which are equal as keys.
+    return bound if len(bound) <= MAX_CACHED_STATEMENT_CHARS else None
 
 
-class _StatementCache:
-    """Least recently used cache of parsed statements; safe for threads."""
-
-    def __init__(self, most: int) -> None:
-        self._most = most
-        self._lock = threading.Lock()
-        self._statements: dict[_Key, tuple[Statement, ...]] = {}
-
-    def get(self, key: _Key) -> tuple[Statement, ...] | None:
-        with self._lock:
-            statements = self._statements.pop(key, None)
-            if statements is not None:
-                self._statements[key] = statements
-            return statements
-
-    def put(self, key: _Key, statements: tuple[Statement, ...]) -> None:
-        with self._lock:
-            self._statements[key] = statements
-            while len(self._statements) > self._most:
-                del self._statements[next(iter(self._statements))]
-
-    def __len__(self) -> int:
-        return len(self._statements)
+def _shape_binder(parts: Sequence[str], statements: _Statements) -> _Binder:
+    """Return the binder of a shape. ``parts`` alternates between fixed text and parameters."""
+    values = parts[1::2]
+    if not values:
+        return lambda _: statements
+    marked, slots = list(parts), {}
+    for slot, value in enumerate(values):
+        marked[2 * slot + 1], marker = _marker(value, _FIRST_MARKER + slot)
+        slots[marker] = slot
+    try:
+        binder = _binder(parse_text("".join(marked)), slots)
+        if binder is not None and not slots and binder(values) == statements:
+            return binder
+    except (QueryParseError, ValueError):
+        pass
+    return _unbindable
 
 
-_cache: Final = _StatementCache(MAX_CACHED_STATEMENTS)
+def _unbindable(_: Sequence[str]) -> _Statements:
+    raise ValueError("a parameter of this shape is not a literal")
+
+
+def _marker(value: str, number: int) -> tuple[str, object]:
+    """Return the text that replaces a parameter, and its form in the syntax tree."""
+    match value[-1]:
+        case "'":
+            return f"'{number}'", ast.StringLiteral(str(number))
+        case "/":
+            return f"/{number}/", ast.RegexLiteral(str(number))
+        case '"':
+            return f'"{number}"', str(number)
+        case "s" | "u":
+            return f"{number}ns", ast.DurationLiteral(number)
+    return str(number), ast.IntegerLiteral(number)
+
+
+def _binder(node: Any, slots: dict[object, int]) -> _Binder | None:
+    """Return the binder of a node, or None if it has no marker. Markers are removed from ``slots`` when found."""
+    if (literal := _LITERALS.get(type(node))) is not None:
+        if node not in slots:
+            return None
+        slot = slots.pop(node)
+        return lambda values: literal(values[slot])
+    if isinstance(node, ast.Measurement) and node.name in slots:
+        slot = slots.pop(node.name)
+        return lambda values: ast.Measurement(values[slot][1:-1], None, node.database, node.retention_policy)
+    if not isinstance(node, tuple | msgspec.Struct):
+        return None
+    children = list(node if isinstance(node, tuple) else msgspec.structs.astuple(node))
+    binders = [(place, found) for place, child in enumerate(children) if (found := _binder(child, slots)) is not None]
+    kind: Any = type(node)
+
+    def bind(values: Sequence[str]) -> Any:
+        bound = children.copy()
+        for place, binder in binders:
+            bound[place] = binder(values)
+        return tuple(bound) if kind is tuple else kind(*bound)
+
+    return bind if binders else None
+
+
+def _regex(value: str) -> ast.RegexLiteral:
+    pattern = value[1:-1].replace("\\/", "/")
+    check_regex(pattern)
+    return ast.RegexLiteral(pattern)
+
+
+def _duration(value: str) -> ast.DurationLiteral:
+    unit = value.lstrip(_DIGITS)
+    return ast.DurationLiteral(_int64(int(value[: -len(unit)]) * UNIT_NS[unit]))
+
+
+def _int64(number: int) -> int:
+    if number > _MAX_INT64:
+        raise ValueError("the number is out of range")
+    return number
+
+
+_LITERALS: Final[Mapping[type, Callable[[str], ast.Expr]]] = {
+    ast.StringLiteral: lambda value: ast.StringLiteral(value[1:-1]),
+    ast.RegexLiteral: _regex,
+    ast.DurationLiteral: _duration,
+    ast.IntegerLiteral: lambda value: ast.IntegerLiteral(_int64(int(value))),
+}

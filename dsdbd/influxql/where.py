@@ -182,14 +182,6 @@ def _bounds_all(operand: Expr, remaining: Expr | None) -> bool:
     return isinstance(operand, BinaryExpr) and remaining is not None
 
 
-def is_one_range(condition: Expr | None, now_ns: int | None) -> bool:
-    """Whether the times of a condition are joined with AND, so that they are a range whatever they are."""
-    try:
-        return condition is None or bool(_split_expr(condition, now_ns, None))
-    except _SeveralRanges:
-        return False
-
-
 _Steps = list[tuple[int, Expr]]
 """A condition by time: from each time on, up to the next, the condition without time comparisons."""
 
@@ -291,11 +283,6 @@ def _is_time(expr: Expr) -> bool:
     if type(expr) is ParenExpr:
         return _is_time(expr.expr)
     return type(expr) is VarRef and expr.name.lower() == "time"
-
-
-def literal_range(op: str, value: str | int) -> TimeRange:
-    """The times for which a comparison ``time op value`` holds; raises RequestError where the text is no time."""
-    return _time_range(op, value if isinstance(value, int) else _text_value(value, None))
 
 
 def mirrored(op: str) -> str:

@@ -1,9 +1,11 @@
-"""Memo: caches a function of series names, within a memory limit that all such caches of the process share."""
+"""Caches for the results of pure functions, which are bounded by memory and never need to be invalidated."""
 
 from __future__ import annotations
 
+import threading
+from collections import OrderedDict
 from collections.abc import Callable, Hashable
-from typing import TypeVar
+from typing import Generic, TypeVar
 from weakref import WeakValueDictionary
 
 _Key = TypeVar("_Key", bound=Hashable)
@@ -58,3 +60,34 @@ class Memo(dict[_Key, _Value]):
         self._limit.add(_ENTRY_BYTES + self._size_of(key, value))
         self[key] = value
         return value
+
+
+class BoundedCache(Generic[_Key, _Value]):
+    """A least recently used cache whose callers estimate the size of each entry. Thread-safe."""
+
+    def __init__(self, max_bytes: int) -> None:
+        self.size_bytes = 0
+        self._max_bytes = max_bytes
+        self._lock = threading.Lock()
+        self._entries: OrderedDict[_Key, tuple[_Value, int]] = OrderedDict()
+
+    def get(self, key: _Key) -> _Value | None:
+        """Return the value of a key, or None."""
+        with self._lock:
+            entry = self._entries.get(key)
+            if entry is None:
+                return None
+            self._entries.move_to_end(key)
+            return entry[0]
+
+    def put(self, key: _Key, value: _Value, size_bytes: int) -> None:
+        """Add or replace an entry, unless it would take more than a sixteenth of the cache."""
+        with self._lock:
+            if (previous := self._entries.pop(key, None)) is not None:
+                self.size_bytes -= previous[1]
+            if size_bytes * 16 > self._max_bytes:
+                return
+            self._entries[key] = value, size_bytes
+            self.size_bytes += size_bytes
+            while self.size_bytes > self._max_bytes:
+                self.size_bytes -= self._entries.popitem(last=False)[1][1]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import functools
+import re
 from typing import TypeAlias
 
 import msgspec
@@ -40,6 +42,9 @@ class AnyOf(msgspec.Struct, frozen=True):
 
 TagPredicate: TypeAlias = TagEquals | TagMatches | AllOf | AnyOf
 EVERY_SERIES = AllOf(())
+_LITERAL = re.compile(r"(?:[^\\.+*?()|\[\]{}^$]|\\[!-/:-@\[-`{-~])++")
+_ALTERNATIVES = re.compile(r"\^(?:(L)|\((L(?:\|L)*+)\))\$".replace("L", _LITERAL.pattern))
+_ESCAPE = re.compile(r"\\(.)")
 
 
 def flattened(predicate: TagPredicate) -> TagPredicate:
@@ -51,6 +56,18 @@ def flattened(predicate: TagPredicate) -> TagPredicate:
     for part in map(flattened, predicate.parts):
         parts += part.parts if isinstance(part, kind) else (part,)
     return parts[0] if len(parts) == 1 else kind(tuple(parts))
+
+
+@functools.lru_cache(maxsize=1024)
+def literal_alternatives(pattern: str) -> tuple[str, ...] | None:
+    """Return the strings that a pattern such as ``^a$`` or ``^(a|b)$`` matches; None for any other pattern.
+
+    Grafana inserts the values of template variables in this form.
+    """
+    found = _ALTERNATIVES.fullmatch(pattern)
+    if found is None:
+        return None
+    return tuple([_ESCAPE.sub(r"\1", text) for text in _LITERAL.findall(found[1] or found[2])])
 
 
 def matches(predicate: TagPredicate, series: Series) -> bool:

@@ -209,17 +209,6 @@ class Piece(msgspec.Struct, frozen=True):
         return np.repeat(per_series[self.run_series], self.run_lengths())
 
 
-class SeriesRun(NamedTuple):
-    """Neighbouring rows of one series.
-
-    ``series``: its position in a set. ``time_ns``: int64[n], ascending. ``columns``: of the fields that were asked for.
-    """
-
-    series: int
-    time_ns: Int64s
-    columns: list[Column]
-
-
 class Edge(msgspec.Struct, frozen=True):
     """Limit of a scan, as a hint: only the ``count`` oldest (or ``newest``) rows of each series are needed."""
 

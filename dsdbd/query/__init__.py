@@ -23,11 +23,11 @@ from __future__ import annotations
 from typing import TypeAlias
 
 from dsdbd.query.cancel import QueryCancelled
-from dsdbd.query.execution.few_series import points_of_series, states_of_few
 from dsdbd.query.execution.finish import finish
 from dsdbd.query.execution.partial_result import (
     PartialCollector,
     PartialResult,
+    SchemaAndPartial,
     TooManyRows,
     decode_partial,
     encode_partial,
@@ -35,6 +35,7 @@ from dsdbd.query.execution.partial_result import (
 )
 from dsdbd.query.execution.row_batches import RowBatches, decode_batches, encode_batches, read_batches, scan_batches
 from dsdbd.query.execution.shard_runner import run_aggregates, run_groups, run_partial
+from dsdbd.query.execution.small import is_small_plan, is_small_result, is_small_schema, is_small_statement
 from dsdbd.query.execution.subquery_shard import row_ranges, subquery_shards
 from dsdbd.query.explain import explain_plan
 from dsdbd.query.logical_plan import SelectPlan, decode_plan, encode_plan
@@ -51,7 +52,6 @@ from dsdbd.query.paging.steps import Emit, Fetch, Steps
 from dsdbd.query.plan.by_types import TypedPlans, plan_by_types
 from dsdbd.query.plan.deletion import MAX_NS, MIN_NS, Deletion, ValueDeletion, depends_on_fields, plan_deletions
 from dsdbd.query.plan.planner import plan_select
-from dsdbd.query.plan.prepared import PreparedPlan, prepare
 from dsdbd.query.plan.sources import divide_by_types, pin_fields, qualify_sources, select_measurements, sources_of
 from dsdbd.query.plan.subqueries import NestedPlan, has_subqueries
 from dsdbd.query.plan.subquery_scope import read_range, subquery_source
@@ -61,7 +61,7 @@ from dsdbd.query.show.statements import Listing, show_finish, show_partial
 from dsdbd.query.tables.long_strings import within_text_limit
 from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows, in_any_order
 
-OwnerAnswer: TypeAlias = bytes | PartialResult | RowBatches
+OwnerAnswer: TypeAlias = bytes | PartialResult | RowBatches | SchemaAndPartial
 """What an owner of shards answers: this node's own part of a query, or what another node has encoded."""
 
 __all__ = [
@@ -84,10 +84,10 @@ __all__ = [
     "OwnerAnswer",
     "PartialCollector",
     "PartialResult",
-    "PreparedPlan",
     "QueryCancelled",
     "RowBatches",
     "RowSlices",
+    "SchemaAndPartial",
     "SelectPlan",
     "SeriesBlock",
     "SeriesRows",
@@ -115,6 +115,10 @@ __all__ = [
     "finish",
     "has_subqueries",
     "in_any_order",
+    "is_small_plan",
+    "is_small_result",
+    "is_small_schema",
+    "is_small_statement",
     "merge",
     "merge_schemas",
     "paginate",
@@ -122,8 +126,6 @@ __all__ = [
     "plan_by_types",
     "plan_deletions",
     "plan_select",
-    "points_of_series",
-    "prepare",
     "qualify_sources",
     "read_batches",
     "read_range",
@@ -137,7 +139,6 @@ __all__ = [
     "show_finish",
     "show_partial",
     "sources_of",
-    "states_of_few",
     "subquery_shards",
     "subquery_source",
     "within_text_limit",

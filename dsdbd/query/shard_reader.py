@@ -9,10 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Protocol, runtime_checkable
 
-from dsdbd.model.columns import Int64s
-from dsdbd.model.field_type import FieldType
 from dsdbd.model.predicate import TagPredicate
-from dsdbd.model.scan import Edge, ManyRequest, MeasurementSummary, Piece, ScanRequest, SeriesRun, SeriesSet
+from dsdbd.model.scan import ManyRequest, MeasurementSummary, Piece, ScanRequest, SeriesSet
 
 
 class ShardReader(Protocol):
@@ -46,23 +44,3 @@ class JoiningReader(ShardReader, Protocol):
 
     def scan_many(self, request: ManyRequest) -> tuple[list[Piece], Mapping[str, ShardReader]]:
         """Rows of small measurements, and for each measurement that has others a reader of these."""
-
-
-class SettledReader(Protocol):
-    """Reads a few series of one measurement whose rows need no merging."""
-
-    types: Mapping[str, FieldType]
-
-    def select(self, predicate: TagPredicate) -> Int64s:
-        """Numbers of the series that match."""
-
-    def series(self, numbers: Int64s) -> SeriesSet:
-        """Some series with their tags."""
-
-    def keys(self, numbers: Int64s) -> list[bytes]:
-        """The canonical keys of some series."""
-
-    def read(
-        self, numbers: Int64s, min_ns: int, max_ns: int, fields: Sequence[str], edge: Edge | None = None
-    ) -> list[SeriesRun] | None:
-        """The rows within inclusive times; None where a scan has to read them. ``edge``: as in ScanRequest."""

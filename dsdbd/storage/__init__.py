@@ -21,7 +21,6 @@ A damaged file stops no start: it is moved to ``corrupt/`` beside it and named i
 """
 
 from dsdbd.storage.live_catalog.reader import CatalogReader
-from dsdbd.storage.reading.settled_rows import SettledRows
 from dsdbd.storage.reading.shard_set import ShardSet
 from dsdbd.storage.reading.value_cache import ShardSpan
 from dsdbd.storage.settings import ShardKey, StoreSettings
@@ -35,7 +34,6 @@ __all__ = [
     "Record",
     "RecordKind",
     "Replica",
-    "SettledRows",
     "Shard",
     "ShardKey",
     "ShardSet",

@@ -7,9 +7,10 @@ caller hands the query to a worker thread.
 
 from __future__ import annotations
 
-import contextlib
 import threading
-from collections.abc import Iterator
+
+_LOCK_WAIT_S = 0.002
+"""A thread that holds a lock usually needs only the GIL, which waiting for the lock releases."""
 
 
 class WouldBlock(Exception):
@@ -27,13 +28,18 @@ class _State(threading.local):
 _state = _State()
 
 
-@contextlib.contextmanager
-def nonblocking(values: int) -> Iterator[None]:
-    """Inside the block this thread reads at most about ``values`` values, only from memory, and waits for nothing."""
-    _state.values_left = values
-    try:
-        yield
-    finally:
+class nonblocking:  # noqa: N801 - it is used like a function
+    """Inside the block this thread reads at most about ``values`` values, only from memory, and hardly waits."""
+
+    __slots__ = ("_values",)
+
+    def __init__(self, values: int) -> None:
+        self._values = values
+
+    def __enter__(self) -> None:
+        _state.values_left = self._values
+
+    def __exit__(self, *_: object) -> None:
         _state.values_left = None
 
 
@@ -62,12 +68,17 @@ def check_may_read() -> None:
         raise TemporarilyBlocked
 
 
-@contextlib.contextmanager
-def locked(lock: threading.RLock | threading.Lock) -> Iterator[None]:
-    """Hold a lock. Raises TemporarilyBlocked inside ``nonblocking`` when another thread holds it."""
-    if not lock.acquire(blocking=_state.values_left is None):
-        raise TemporarilyBlocked
-    try:
-        yield
-    finally:
-        lock.release()
+class locked:  # noqa: N801 - it is used like a function
+    """Hold a lock. Raises TemporarilyBlocked inside ``nonblocking`` if another thread does not release it soon."""
+
+    __slots__ = ("_lock",)
+
+    def __init__(self, lock: threading.RLock | threading.Lock) -> None:
+        self._lock = lock
+
+    def __enter__(self) -> None:
+        if not self._lock.acquire(True, -1 if _state.values_left is None else _LOCK_WAIT_S):
+            raise TemporarilyBlocked
+
+    def __exit__(self, *_: object) -> None:
+        self._lock.release()

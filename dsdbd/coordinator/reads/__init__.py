@@ -1,17 +1,18 @@
-"""The read path: plan a SELECT, ask one owner of each shard for its part, merge the parts, stream the answer.
+"""The read path: plan a SELECT, request a partial result from one owner of each shard, merge, and stream the result.
 
-``SelectExecutor.select`` takes the first of these ways that fits:
+``SelectExecutor.select`` has one route for statements without subqueries:
 
-1. All shards can be read on this node: ``LocalStatements.start`` plans and reads them in one worker thread.
-2. One other node is to read all shards: ``Pushdown.ask`` sends it the whole statement in one request.
-3. Otherwise scatter and gather: ``SelectExecutor.schemas`` asks for fields and tags, the query is planned, and
-   ``ScatterGather.gather`` sends the plan to one owner of each shard. There ``SelectExecutor.serve`` answers from
-   ``LocalExecutor.run``. ``query.merge`` and ``query.finish`` make rows of the partial results.
+1. Get the fields and tags from the owners. If other nodes own some shards, the request includes the plan that the
+   previous schemas produce, so that the response already has the partial result (``prefetch``).
+2. Plan the statement. Fetch the partial results unless step 1 did, in several pages if the result is large.
+3. ``query.merge`` and ``query.finish`` compute the rows.
 
-Small queries that repeat are answered before all that by ``PreparedQueries.answer``; subqueries are run from
-within by ``subqueries.answer``. ``ShowExecutor`` runs the SHOW statements about stored points.
+Shards of this node are read by ``LocalExecutor``. ``ScatterGather`` sends requests to the other owners, where
+``SelectExecutor.serve`` calls their ``LocalExecutor``. Each step runs on the event loop if it is small, and otherwise
+in a thread (``QueryThreads.step``). ``subqueries`` runs inner statements on that route and folds their rows into the
+outer statement. ``ShowExecutor`` executes SHOW.
 
-Why a replica is not asked: ``ReplicaHealth.preferred_owner`` ranks the owners of a shard. A node that is down comes
+Why a replica is not asked: ``ReplicaHealth.preferred_owners`` ranks the owners of a shard. A node that is down comes
 last, and before it a replica that may miss points: after a start, an absence, damage or a refusal, while hints for it
 wait, or while it is being taken over. Such a replica refuses the read
 (``ReplicaHealth.wait_until_caught_up``). If all reachable owners refuse, one of them is repaired as for a quorum read.

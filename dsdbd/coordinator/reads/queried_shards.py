@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 from zoneinfo import ZoneInfo
 
+import msgspec
+
 from dsdbd import query
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.errors import NotFound
@@ -23,6 +25,21 @@ WITH_MIXED_FIELDS = b"mixed_fields"
 """Argument of a schema request from a coordinator that can decode ``MeasurementSchema.mixed_fields``."""
 
 
+class SchemaAndSelect(msgspec.Struct, array_like=True):
+    """The argument of a ``query`` request: an encoded plan, and the inclusive time range of the schemas."""
+
+    plan: bytes
+    min_ns: int
+    max_ns: int
+
+
+class SchemaAndResult(msgspec.Struct, array_like=True):
+    """The response to a ``query`` request. ``partial`` is empty if it has too many rows."""
+
+    schema: bytes
+    partial: bytes
+
+
 def shards_between(
     state: MetaState, database: str, policy_name: str, min_ns: int, max_ns: int
 ) -> tuple[ShardPlace, ...]:
@@ -38,19 +55,21 @@ def requested_shards(state: MetaState, request: ReadRequest) -> tuple[ShardPlace
     """
     wanted = set(request.shards)
     try:
-        live = shards_between(state, request.database, request.policy, MIN_TIME_NS, MAX_TIME_NS)
+        owner, policy = (
+            lookups.database(state, request.database),
+            lookups.policy(state, request.database, request.policy),
+        )
+        shards = ((group, shard) for group in policy.shard_groups for shard in group.shards if shard.id in wanted)
+        places = tuple([lookups.ShardPlace(owner, policy, group, shard) for group, shard in shards])
     except NotFound:
-        live = ()
-    places = tuple(place for place in live if place.shard.id in wanted)
+        places = ()
     if places or request.kind not in ("schema", "rows"):
         return places
     return tuple(place for place in lookups.dropped_shards(state) if place.shard.id in wanted)
 
 
-def schema_requests(
-    state: MetaState, statement: ast.Select, now_ns: int
-) -> list[tuple[Source, ReadRequest, tuple[ShardPlace, ...]]]:
-    """The schemas that a statement needs, each with the shards to ask. Raises NotFound."""
+def schema_requests(state: MetaState, statement: ast.Select) -> dict[Source, ReadRequest]:
+    """Return a schema request for each retention policy that a statement reads. Raises NotFound."""
     wanted: dict[Source, ReadRequest] = {}
     for database, policy, name in query.sources_of(statement):
         assert database is not None
@@ -62,8 +81,7 @@ def schema_requests(
             request.names.append(name)
         else:
             request.patterns.append(name.pattern)
-    times = time_range(statement, now_ns)
-    return [(key, request, shards_between(state, *key, *times)) for key, request in wanted.items()]
+    return wanted
 
 
 def time_range(statement: ast.Select, now_ns: int) -> tuple[int, int]:

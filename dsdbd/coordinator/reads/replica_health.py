@@ -43,11 +43,13 @@ class ReplicaHealth:
         self._takeovers = takeovers
         self._by_id: tuple[tuple[DataNode, ...], dict[int, DataNode]] = ((), {})
 
-    def preferred_owner(self, place: ShardPlace, owners: Sequence[int]) -> int:
-        """The one of these owners that a read asks first."""
-        return first_by_rank(
+    def preferred_owners(self, place: ShardPlace, owners: Sequence[int]) -> Sequence[int]:
+        """Return the owners of a shard that are best suited for a read."""
+        own = self._node.data_id
+        if own is not None and own in owners and self.is_clean_locally(place):
+            return (own,)
+        return best_by_rank(
             owners,
-            place.shard.id,
             distance=self._distance,
             is_clean=lambda owner: self._is_clean(owner, place),
             is_unavailable=lambda owner: self._is_unavailable(owner, place),
@@ -124,20 +126,16 @@ class ReplicaHealth:
         return peer is None or self._node.peers.lately_away(peer.tcp_addr)
 
 
-def first_by_rank(
+def best_by_rank(
     owners: Sequence[int],
-    shard_id: int,
     *,
     distance: Callable[[int], int],
     is_clean: Callable[[int], bool],
     is_unavailable: Callable[[int], bool],
-) -> int:
-    """The owner to ask first: one that is available, then clean, then near.
-
-    Among equals the shard's id chooses, so that reads are spread.
-    """
+) -> Sequence[int]:
+    """Return the owners with the best rank: available first, then clean, then near."""
     if len(owners) == 1:
-        return owners[0]
+        return owners
     best: list[int] = []
     lowest = (True, True, 0)
     for owner in owners:
@@ -148,4 +146,24 @@ def first_by_rank(
             best, lowest = [owner], rank
         elif rank == lowest:
             best.append(owner)
-    return best[shard_id % len(best)]
+    return best
+
+
+def fewest_owners(shards: Sequence[tuple[int, Sequence[int]]]) -> list[int]:
+    """Choose a candidate for each pair of shard ID and candidates, so that a query sends few requests.
+
+    The shard with the fewest candidates chooses next, and takes the candidate that covers the most remaining shards.
+    Its ID breaks ties, which spreads the reads of different shard groups.
+    """
+    chosen = [0] * len(shards)
+    left = sorted(range(len(shards)), key=lambda at: len(shards[at][1]))
+    while left:
+        shard_id, candidates = shards[left[0]]
+        covered = [sum([owner in shards[at][1] for at in left]) for owner in candidates]
+        best = [owner for owner, count in zip(candidates, covered, strict=True) if count == max(covered)]
+        owner = best[shard_id % len(best)]
+        for at in left:
+            if owner in shards[at][1]:
+                chosen[at] = owner
+        left = [at for at in left if owner not in shards[at][1]]
+    return chosen

@@ -54,7 +54,9 @@ class RowReader:
     ) -> dict[str, MeasurementSchema] | None:
         """As ``schemas``; None where not all shards can be read on this node. Blocks, for a worker thread."""
         read = self._schema_read(database, policy, names, patterns)
-        return self._executor.schema(read.request, read.places) if self._health.are_read_locally(read.places) else None
+        if not self._health.are_read_locally(read.places):
+            return None
+        return self._executor.schema(read.request, self._executor.shards(read.places))
 
     async def schemas(
         self, database: str, policy: str, names: Sequence[str], patterns: Sequence[str], cancelled: Cancellation
@@ -91,7 +93,7 @@ class RowReader:
         places = self._places(plan, shards)
         if not self._health.are_read_locally(places):
             return None
-        found = self._executor.run(_aggregates_request(plan), places, cancelled, plan)
+        found = self._executor.run(_aggregates_request(plan), self._executor.shards(places), cancelled, plan)
         if not isinstance(found, query.PartialResult):
             return None
         self._counters["aggregates"] += 1

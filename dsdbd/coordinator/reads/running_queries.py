@@ -9,7 +9,8 @@ import msgspec
 
 from dsdbd.cluster.membership.messages import QueryActivity
 from dsdbd.coordinator.reads.slow_queries import SlowQueries
-from dsdbd.errors import RequestError
+from dsdbd.errors import Overloaded, RequestError
+from dsdbd.limits import MAX_RUNNING_QUERIES
 from dsdbd.meta.show_tables import duration_text
 from dsdbd.query import QueryCancelled
 from dsdbd.text.redaction import redact
@@ -64,17 +65,24 @@ class RunningQueries:
         stop: Callable[[str], None],
         *,
         most: int = 0,
+        is_limited: bool = True,
         user: str = "",
         address: str = "",
         databases: Callable[[], tuple[str, ...] | None] | None = None,
     ) -> RunningQuery:
         """Add a query. ``most`` is how many there may be, this one included; 0 for any number.
 
-        Raises QueryCancelled when there are as many already.
+        Raises QueryCancelled if that limit is reached, and Overloaded at the fixed limit, unless not ``is_limited``.
         """
-        if self.is_full(most):
+        if is_limited and 0 < most <= len(self._queries):
             self._refused += 1
             raise QueryCancelled(f"max-concurrent-queries limit exceeded({len(self._queries)}, {most})")
+        if is_limited and len(self._queries) >= MAX_RUNNING_QUERIES:
+            self._refused += 1
+            raise Overloaded(
+                f"the query was rejected because {MAX_RUNNING_QUERIES} queries are running or waiting on this node "
+                "(MAX_RUNNING_QUERIES); retry later, or find the cause with SHOW QUERIES"
+            )
         self._last += 1
         query = RunningQuery(self._last, text, database, now_s, stop, user, address, databases)
         self._queries[query.qid] = query
@@ -86,16 +94,6 @@ class RunningQueries:
             self._finished += 1
             self._duration_s += max(now_s - query.started_s, 0.0)
             self.slow.add(query, _ENDS.get(query.ended_by, "broken off" if is_broken_off else "done"), now_s, now_ns)
-
-    def is_full(self, most: int) -> bool:
-        """Whether ``most`` queries run; never for 0."""
-        return 0 < most <= len(self._queries)
-
-    def count_finished(self, took_s: float) -> None:
-        """Count a query that was answered without a pause, so that nobody could have seen or ended it."""
-        self._last += 1
-        self._finished += 1
-        self._duration_s += took_s
 
     def kill(self, qid: int, user: str = "") -> None:
         """End a query, of ``user`` where one is given; it stays listed until its request has ended.

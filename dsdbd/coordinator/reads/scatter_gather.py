@@ -20,6 +20,7 @@ import msgspec
 from dsdbd import query
 from dsdbd.cluster.rpc.message_codec import encode
 from dsdbd.coordinator.reads.read_options import ReadLevel, ReadRange
+from dsdbd.coordinator.reads.replica_health import fewest_owners
 from dsdbd.errors import (
     CopyBehind,
     DSDBError,
@@ -48,12 +49,10 @@ if TYPE_CHECKING:
 class ReadRequest(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
     """A read of shards, sent to an owner.
 
-    ``kind``: ``schema``, ``select``, ``groups``, ``rows``, ``aggregates``, ``show`` or ``statement``. ``argument``:
-    for a select, groups, rows and aggregates the encoded plan, for a show the statement's text, for a schema nothing. A
-    statement is a whole SELECT (``pushdown``): its text is the argument, and names all that is read; ``names`` says
-    what the coordinator can finish. ``most_rows``: a select with more rows than this is answered with nothing; 0 allows
-    any number. ``names`` and ``patterns`` limit a schema to measurements; both empty means all. ``metadata_index`` is
-    the state of the metadata in which the coordinator found the shards.
+    ``kind`` determines ``argument``: the encoded plan for ``select``, ``groups``, ``rows`` and ``aggregates``, the
+    statement for ``show``, and a ``SchemaAndSelect`` for ``query``, which combines ``schema`` and ``select``. A result
+    with more than ``most_rows`` rows is replaced by an empty response; 0 allows any number. ``names`` and ``patterns``
+    limit a schema to some measurements. ``metadata_index`` is the version of the coordinator's metadata.
     """
 
     kind: str
@@ -69,7 +68,7 @@ class ReadRequest(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
 
 
 _UNKNOWN_KIND = "unknown kind of read request"
-"""The error that 0.1.0 returns for ``rows``, and 0.1.0 and 0.2.0 for ``aggregates``."""
+"""The error that 0.1.0 returns for ``rows``, and 0.1.0 and 0.2.0 for ``aggregates`` and ``query``."""
 _REFRESH_TIMEOUT_S = 2.0
 """How long to wait for newer metadata after a node answered that it does not own a shard any more."""
 _REPAIR_TIMEOUT_S = 2.0
@@ -95,7 +94,7 @@ class ShardsRequest(msgspec.Struct, frozen=True):
 
     def measurements(self) -> frozenset[str] | None:
         """Names of the measurements that are read; None where they are not known by name."""
-        if self.plan is not None:
+        if self.plan is not None and not self.request.names:
             key = (self.request.database, self.request.policy)
             found = [source for source in self.plan.sources if (source.database, source.policy) == key]
             return frozenset(measurement.name for source in found for measurement in source.measurements)
@@ -168,7 +167,7 @@ class ScatterGather:
         Raises ShardUnavailable where a shard has no owner that answers, and what an owner refuses.
         """
         try:
-            return await cancelled.guard(asyncio.ensure_future(self._gather(part, part.places, _Failures(), cancelled)))
+            return await self._gather(part, part.places, _Failures(), cancelled)
         except (Unavailable, NotFound):
             raise
         except BaseException:
@@ -189,7 +188,7 @@ class ScatterGather:
     ) -> Answers:
         chosen = self._choose_untried(places, failures, cancelled)
         answer = (self._ask_or_next_owner(owner, part, found, failures, cancelled) for owner, found in chosen.items())
-        results = await asyncio.gather(*answer, return_exceptions=True)
+        results = await cancelled.guard(asyncio.gather(*answer, return_exceptions=True))
         answers: Answers = []
         for result in results:
             if isinstance(result, BaseException):
@@ -231,28 +230,20 @@ class ScatterGather:
         """The owner to read each shard from. Raises ShardUnavailable for a shard without owners."""
         return self._choose_untried(places, _Failures(), None)
 
-    def only_owner(self, places: Iterable[ShardPlace]) -> int | None:
-        """The one owner to ask for all of these shards; None where there are several, or none for some."""
-        try:
-            owners = self.choose_owners(places)
-        except ShardUnavailable:
-            return None
-        return next(iter(owners)) if len(owners) == 1 else None
-
     def _choose_untried(
         self,
         places: Iterable[ShardPlace],
         failures: _Failures,
         cancelled: Cancellation | None,
     ) -> dict[int, list[ShardPlace]]:
-        """The owner to read each shard from, among those that have not failed."""
-        chosen: dict[int, list[ShardPlace]] = {}
+        """Return the shards to read from each owner, using as few as possible of the owners that have not failed."""
+        candidates: list[tuple[ShardPlace, Sequence[int]]] = []
         for place in places:
             failed = failures.tried.get(place.shard.id, ())
             owners = [owner for owner in place.shard.owners if owner not in failed]
             if owners:
                 up_to_date = [owner for owner in owners if (owner, place.shard.id) not in failures.behind]
-                chosen.setdefault(self._health.preferred_owner(place, up_to_date or owners), []).append(place)
+                candidates.append((place, self._health.preferred_owners(place, up_to_date or owners)))
                 continue
             reason = failures.reasons.get(place.shard.id, "it has no owner")
             if cancelled is not None:
@@ -261,7 +252,11 @@ class ScatterGather:
                 kind = Overloaded if place.shard.id in failures.overloaded else ShardUnavailable
                 raise kind(f"shard {place.shard.id} of {place.database.name} cannot be read: {reason}")
             cancelled.options.missing[place.shard.id] = reason
-        return chosen
+        chosen = fewest_owners([(place.shard.id, owners) for place, owners in candidates])
+        by_owner: dict[int, list[ShardPlace]] = {}
+        for (place, _), owner in zip(candidates, chosen, strict=True):
+            by_owner.setdefault(owner, []).append(place)
+        return by_owner
 
     # --- read requests
 
@@ -301,7 +296,9 @@ class ScatterGather:
         """Read shards of this node or another. ``refuse_behind``: raise CopyBehind if points may be missing."""
         if owner == self._node.data_id:
             return await self._read_locally(part, places, cancelled, refuse_behind=refuse_behind)
-        argument = part.request.argument if part.plan is None else query.encode_plan(part.plan.for_owners())
+        argument = part.request.argument
+        if part.plan is not None and not argument:
+            argument = query.encode_plan(part.plan.for_owners())
         shards = [place.shard.id for place in places]
         request = msgspec.structs.replace(part.request, shards=shards, argument=argument)
         return await self.call(owner, request, refuse_behind=refuse_behind)
@@ -320,8 +317,8 @@ class ScatterGather:
         except RequestError as error:
             if not error.message.startswith(_UNKNOWN_KIND):
                 raise
-            if request.kind == "aggregates":
-                return b""  # as for too many groups: the coordinator reads the rows instead
+            if request.kind in ("aggregates", "query"):
+                return b""  # The coordinator falls back to the requests that every version has.
             raise ShardUnavailable(
                 f"{peer.tcp_addr} runs DSDB 0.1.0, which cannot serve SQL or deletes by value; upgrade it first"
             ) from error

@@ -7,107 +7,118 @@ names it: an answer never misses rows silently.
 from __future__ import annotations
 
 import asyncio
+import contextlib
+from functools import partial
 from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
 
 from dsdbd import query
 from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.rpc.message_codec import decode_request
-from dsdbd.coordinator.reads import subqueries
-from dsdbd.coordinator.reads.cancellation import Cancellation
+from dsdbd.coordinator.reads import prefetch, subqueries
 from dsdbd.coordinator.reads.interleaving import interleave
-from dsdbd.coordinator.reads.local.executor import LocalExecutor
-from dsdbd.coordinator.reads.local.prepared_queries import PreparedQueries
+from dsdbd.coordinator.reads.local.executor import LocalExecutor, encode_answer, requested_plan
 from dsdbd.coordinator.reads.local.shards import LocalShards
-from dsdbd.coordinator.reads.local.statements import LocalStatements, PlannedSelect, StartedSelect, finished
-from dsdbd.coordinator.reads.pushdown import Pushdown
 from dsdbd.coordinator.reads.queried_shards import requested_shards, schema_requests, shards_between, time_range
 from dsdbd.coordinator.reads.query_threads import QueryThreads
 from dsdbd.coordinator.reads.read_options import ReadLevel
 from dsdbd.coordinator.reads.row_reader import RowReader, merged
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ScatterGather, ShardsRequest
 from dsdbd.coordinator.reads.show_executor import ShowExecutor
-from dsdbd.errors import ShardUnavailable
+from dsdbd.errors import RequestError, ShardUnavailable, Unavailable
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.output.documents import AnswerPart
+from dsdbd.query.select_limits import limit_buckets
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
+    from dsdbd.coordinator.reads.cancellation import Cancellation
+    from dsdbd.coordinator.reads.local.shards import FoundShards
     from dsdbd.coordinator.reads.queried_shards import Source
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
     from dsdbd.influxql import ast
     from dsdbd.meta.state.lookups import ShardPlace
-    from dsdbd.query import MeasurementSchema, OwnerAnswer, PartialResult, SeriesBlock, Steps
+    from dsdbd.query import MeasurementSchema, OwnerAnswer, PartialResult, SelectPlan, Steps
+    from dsdbd.query.schema import Schemas
     from dsdbd.replication.repair.service import AntiEntropy
+
+_SMALL_BYTES = 256 << 10
+"""Partial results up to this size are encoded, decoded and merged on the event loop."""
+_FEW_NAMES = 4
 
 
 class SelectExecutor:
-    """Answers SELECT and the SHOW statements about stored points; one per node."""
+    """Executes SELECT statements, and serves the read requests of other coordinators; one per node."""
 
     def __init__(self, node: LocalNode, storage: LocalStore, health: ReplicaHealth, repair: AntiEntropy) -> None:
         self._node = node
         self._health = health
-        threads = QueryThreads(node.memory)
+        self._threads = threads = QueryThreads(node.memory)
         self.work = threads.run
-        self._executor = LocalExecutor(node, storage)
-        self._local = LocalStatements(node, health, self._executor)
         self.local_shards = LocalShards(node, storage, health)
-        self.prepared = PreparedQueries(node, self.local_shards, repair)
+        self._executor = LocalExecutor(node, storage)
         self._scatter = ScatterGather(node, health, repair.read_repair, self._read_locally)
+        self._recent_schemas = prefetch.RecentSchemas()
         self.show = ShowExecutor(node, self._scatter, threads)
         self.rows = RowReader(node, health, self._executor, self._scatter, self.work)
-        self._pushdown = Pushdown(node, self._scatter, self._local, self.prepared, threads)
 
     async def select(
         self, statement: ast.Select, now_ns: int, cancelled: Cancellation
     ) -> AsyncGenerator[AnswerPart, None]:
-        """The answer of a SELECT whose sources name database and policy, part by part as the client reads it.
+        """Return the result of a SELECT whose sources include database and policy, in parts.
 
-        While one part is used the next is read, and not more, so that nothing piles up for a slow client. Close the
-        generator when it is not used to its end. Both raise RequestError, NotFound, ShardUnavailable, QueryCancelled.
+        Only one part is read ahead, so that nothing accumulates for a slow client. Close the generator if you do not
+        exhaust it. Both raise RequestError, NotFound, ShardUnavailable and QueryCancelled.
         """
-        planned: PlannedSelect | None = None
-        if cancelled.options.level is ReadLevel.ONE and not query.has_subqueries(statement):
-            requests = schema_requests(self._node.metadata.state, statement, now_ns)
-            places = [place for _, _, shards in requests for place in shards]
-            if self._health.are_read_locally(places):
-                planned = await cancelled.guard(self.work(self._local.start, statement, now_ns, cancelled))
-            else:
-                result = await self._pushdown.ask(statement, places, now_ns, cancelled)
-                if result is not None:
-                    return _single_part(result)
-        if planned is None:
-            schemas = await self.schemas(statement, now_ns, cancelled)
-            planned = await cancelled.guard(self.work(self._local.plan, statement, schemas, now_ns))
-        plans, warning = planned.typed
+        await self._threads.wait_for_turn(cancelled)
+        is_small = query.is_small_statement(statement)
+        schemas, prefetched = await self._schemas(statement, now_ns, cancelled, is_small=is_small, may_prefetch=True)
+        plans, warning = await self._threads.step(
+            partial(self._plan, statement, schemas, now_ns),
+            cancelled,
+            may_be_small=is_small and query.is_small_schema(schemas),
+        )
         cancelled.options.warning = cancelled.options.warning or warning
-        if planned.started is not None:
-            results = [self._stream(started, cancelled) for started in planned.started]
-        else:
-            results = [
-                subqueries.parts(self, nested, planned.schemas, cancelled)
-                if nested.inner
-                else await self.run(query.paginate(nested.plan, planned.schemas), cancelled)
-                for nested in plans
-            ]
+        if prefetched is not None:
+            if len(plans) == 1 and plans[0].plan == prefetched.plan:
+                result = await self._merge(prefetched.plan, prefetched.answers, cancelled)
+                if result is not None:
+                    return self._stream(None, query.Emit(prefetched.plan, result, last=True), cancelled)
+            cancelled.points.used = prefetched.points_before
+        results = [
+            subqueries.parts(self, nested, schemas, cancelled)
+            if nested.inner
+            else await self.run(query.paginate(nested.plan, schemas), cancelled)
+            for nested in plans
+        ]
         return results[0] if len(results) == 1 else interleave(results, ascending=statement.ascending)
 
-    async def run(self, steps: Steps, cancelled: Cancellation) -> AsyncGenerator[AnswerPart, None]:
-        """The parts of the answer that the steps of a plan give, as ``select`` gives them."""
-        return self._stream(StartedSelect(steps, await self._advance(steps, cancelled)), cancelled)
+    def _plan(self, statement: ast.Select, schemas: Schemas, now_ns: int) -> query.TypedPlans:
+        """Plan a SELECT within the configured limits. Raises RequestError."""
+        typed = query.plan_by_types(statement, schemas, now_ns)
+        if most := self._node.config.cluster.max_select_buckets:
+            limited = [replace(one, plan=limit_buckets(one.plan, most)) for one in typed.plans]
+            # The rows of a subquery are read regardless of the limit, so the outer statement is only checked.
+            typed = typed if query.has_subqueries(statement) else typed._replace(plans=limited)
+        return typed
 
-    async def _stream(self, started: StartedSelect, cancelled: Cancellation) -> AsyncGenerator[AnswerPart, None]:
-        steps, emit, series = started.steps, started.emit, started.series
-        started.emit = started.series = None
+    async def run(self, steps: Steps, cancelled: Cancellation) -> AsyncGenerator[AnswerPart, None]:
+        """Perform the steps of a plan, and return its result like ``select``."""
+        return self._stream(steps, await self._advance(steps, cancelled), cancelled)
+
+    async def _stream(
+        self, steps: Steps | None, emit: query.Emit | None, cancelled: Cancellation
+    ) -> AsyncGenerator[AnswerPart, None]:
         while emit is not None:
-            ahead = None if emit.last else asyncio.ensure_future(self._advance(steps, cancelled))
+            ahead = None if emit.last or steps is None else asyncio.ensure_future(self._advance(steps, cancelled))
             try:
-                if series is None:
-                    series = await cancelled.guard(self.work(finished, emit.plan, emit.partial, cancelled))
-                part = AnswerPart(series, continues=emit.continues)
-                emit = series = None  # so that no more than this part and the next are held
+                is_small = query.is_small_result(emit.plan, emit.partial)
+                part = await self._threads.step(partial(_finish, emit, cancelled), cancelled, may_be_small=is_small)
+                emit = None  # Only this part and the next part are kept in memory.
                 yield part
                 del part
                 emit = None if ahead is None else await ahead
@@ -129,53 +140,141 @@ class SelectExecutor:
             reply = await self.fetch(step, cancelled)
 
     async def fetch(self, step: query.Fetch, cancelled: Cancellation) -> PartialResult | None:
-        """The merged partial result of all shards; None when a node has too many rows."""
-        answers: list[OwnerAnswer] = []
+        """Return the merged partial result of all shards; None if a node has too many rows."""
+        answers: list[OwnerAnswer] = [] if step.onto is None else [step.onto]
+        kind, times = "groups" if step.groups else "select", query.read_range(step.plan)
         for source in step.plan.sources:
-            times = query.read_range(step.plan)
-            places = shards_between(self._node.metadata.state, source.database, source.policy, *times)
-            kind = "groups" if step.groups else "select"
             request = ReadRequest(kind, source.database, source.policy, [], most_rows=step.most_rows)
-            answers += await self._scatter.gather(ShardsRequest(request, places, step.plan, *times), cancelled)
-        if any(raw == b"" for raw in answers if isinstance(raw, bytes)):
-            return None
-        if step.onto is not None:
-            answers.insert(0, step.onto)
+            answers += await self._gather(request, step.plan, times, cancelled)
+        return await self._merge(step.plan, answers, cancelled)
+
+    async def _merge(
+        self, plan: SelectPlan, answers: Sequence[OwnerAnswer], cancelled: Cancellation
+    ) -> PartialResult | None:
         if len(answers) == 1 and isinstance(answers[0], query.PartialResult):
             return answers[0]
-        return await cancelled.guard(self.work(merged, step.plan, answers))
+        if any(raw == b"" for raw in answers if isinstance(raw, bytes)):
+            return None
+        is_small = sum(map(_size_bytes, answers)) <= _SMALL_BYTES
+        return await self._threads.step(partial(merged, plan, answers), cancelled, may_be_small=is_small)
+
+    async def _gather(
+        self, request: ReadRequest, plan: SelectPlan | None, times: tuple[int, int], cancelled: Cancellation
+    ) -> list[OwnerAnswer]:
+        """Return one response for each node that reads shards of an inclusive time range."""
+        shards = self._all_local(request, times, cancelled)
+        if shards is not None:
+            with contextlib.suppress(Unavailable):
+                return [await self._run(request, shards, plan, cancelled)]
+        places = shards_between(self._node.metadata.state, request.database, request.policy, *times)
+        return await self._scatter.gather(ShardsRequest(request, places, plan, *times), cancelled)
+
+    def _all_local(self, request: ReadRequest, times: tuple[int, int], cancelled: Cancellation) -> FoundShards | None:
+        """Return the shards of a time range if no owner has to be chosen, because this node can read all of them."""
+        if cancelled.options.level is not ReadLevel.ONE or cancelled.observer is not None:
+            return None
+        return self.local_shards.find(request.database, request.policy, *times)
+
+    # --- reading the shards of this node
 
     async def serve(self, body: bytes, cancelled: Cancellation, *, refuse_behind: bool = False) -> bytes:
-        """Answer another coordinator's request for shards that this node owns.
+        """Respond to another coordinator's request for shards that this node owns.
 
         ``refuse_behind``: raise CopyBehind if a replica may be missing points.
         """
         request = decode_request(body, ReadRequest)
-        await reach_index(self._node, request.metadata_index, self._node.config.cluster.shard_mapper_timeout_s / 2)
         if request.kind == "statement":
-            return await self._pushdown.serve(request, cancelled)
+            return b""  # This makes a coordinator of version 0.2.0 request the schema and the rows separately.
+        await reach_index(self._node, request.metadata_index, self._node.config.cluster.shard_mapper_timeout_s / 2)
         places = requested_shards(self._node.metadata.state, request)
         if len(places) != len(request.shards):
             raise ShardUnavailable(
                 "this node's metadata does not hold all of the shards; they may just have been dropped"
             )
         await self._health.wait_until_caught_up(places, refuse_behind=refuse_behind)
-        answer = await self.work(self._executor.run, request, places, cancelled)
-        if isinstance(answer, query.RowBatches):
-            return await self.work(query.encode_batches, answer)
-        return answer if isinstance(answer, bytes) else await self.work(query.encode_partial, answer)
+        plan = None
+        if len(request.argument) <= _SMALL_BYTES and request.kind in ("query", "select"):
+            plan = requested_plan(request)
+        answer = await self._run(request, self._executor.shards(places), plan, cancelled)
+        if isinstance(answer, bytes):
+            return answer
+        is_small = _size_bytes(answer) <= _SMALL_BYTES
+        return await self._threads.step(partial(encode_answer, answer), cancelled, may_be_small=is_small)
 
-    # --- schemas and shards
+    async def _read_locally(
+        self, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation, *, refuse_behind: bool
+    ) -> OwnerAnswer:
+        await self._health.wait_until_caught_up(places, refuse_behind=refuse_behind)
+        return await self._run(part.request, self._executor.shards(places), part.plan, cancelled)
 
-    async def schemas(
-        self, statement: ast.Select, now_ns: int, cancelled: Cancellation
-    ) -> dict[Source, dict[str, MeasurementSchema]]:
-        """Fields and tags of every measurement the statement may read, as its shards hold them."""
+    async def _run(
+        self, request: ReadRequest, shards: FoundShards, plan: SelectPlan | None, cancelled: Cancellation
+    ) -> OwnerAnswer:
+        if plan is None:
+            is_small = request.kind == "schema" and _names_few(request)
+        else:
+            is_small = request.kind in ("query", "select") and query.is_small_plan(plan)
+        read = partial(self._executor.run, request, shards, cancelled, plan)
+        return await self._threads.step(read, cancelled, may_be_small=is_small)
+
+    # --- schemas
+
+    async def schemas(self, statement: ast.Select, now_ns: int, cancelled: Cancellation) -> Schemas:
+        """Return the fields and tags of every measurement that a statement may read."""
+        schemas, _ = await self._schemas(statement, now_ns, cancelled, is_small=False, may_prefetch=False)
+        return schemas
+
+    async def _schemas(
+        self, statement: ast.Select, now_ns: int, cancelled: Cancellation, *, is_small: bool, may_prefetch: bool
+    ) -> tuple[Schemas, prefetch.Prefetched | None]:
+        """Return the schemas, and the partial results if the requests to other nodes could include a plan."""
+        requests = schema_requests(self._node.metadata.state, statement)
+        times = time_range(statement, now_ns)
         found: dict[Source, dict[str, MeasurementSchema]] = {}
-        for key, request, places in schema_requests(self._node.metadata.state, statement, now_ns):
-            part = ShardsRequest(request, places, None, *time_range(statement, now_ns))
-            found[key] = await self._scatter.gather_schemas(part, cancelled)
-        return found
+        prefetched = None
+        for source, request in requests.items():
+            if (shards := self._all_local(request, times, cancelled)) is not None:
+                with contextlib.suppress(Unavailable):
+                    read = partial(self._executor.schema, request, shards)
+                    found[source] = await self._threads.step(read, cancelled, may_be_small=_names_few(request))
+                    continue
+            may_guess = may_prefetch and is_small and len(requests) == 1
+            if may_guess and (both := await self._prefetch(statement, request, times, now_ns, cancelled)) is not None:
+                found[source], prefetched = both
+            else:
+                places = shards_between(self._node.metadata.state, *source, *times)
+                part = ShardsRequest(request, places, None, *times)
+                found[source] = await self._scatter.gather_schemas(part, cancelled)
+            if may_guess:
+                self._recent_schemas.put(request, found[source])
+        return found, prefetched
+
+    async def _prefetch(
+        self, statement: ast.Select, request: ReadRequest, times: tuple[int, int], now_ns: int, cancelled: Cancellation
+    ) -> tuple[dict[str, MeasurementSchema], prefetch.Prefetched] | None:
+        """Request the schemas together with the result of a guessed plan; None if that is not possible."""
+        guessed = {(request.database, request.policy): self._recent_schemas.get(request) or {}}
+        if not any(guessed.values()) or not query.is_small_schema(guessed):
+            return None
+        try:
+            plans, _ = self._plan(statement, guessed, now_ns)
+        except RequestError:
+            return None  # The statement may be valid for the actual schemas.
+        step = prefetch.whole_fetch(plans[0].plan, guessed) if len(plans) == 1 else None
+        if step is None:
+            return None
+        first_ns, last_ns = query.read_range(step.plan)
+        if first_ns > last_ns or times[0] > times[1]:
+            return None
+        both = min(first_ns, times[0]), max(last_ns, times[1])
+        places = shards_between(self._node.metadata.state, request.database, request.policy, *both)
+        part = ShardsRequest(prefetch.combined_request(request, times, step), places, step.plan, *both)
+        points = cancelled.points.used
+        split = prefetch.split_responses(await self._scatter.gather(part, cancelled))
+        if split is None:
+            cancelled.points.used = points
+            return None
+        return split[0], prefetch.Prefetched(step.plan, split[1], points)
 
     async def shard_schemas(
         self,
@@ -199,12 +298,18 @@ class SelectExecutor:
         """The owner that a query would ask for each shard with times of a range; raises ShardUnavailable."""
         return self._scatter.choose_owners(shards_between(self._node.metadata.state, database, policy, min_ns, max_ns))
 
-    async def _read_locally(
-        self, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation, *, refuse_behind: bool
-    ) -> OwnerAnswer:
-        await self._health.wait_until_caught_up(places, refuse_behind=refuse_behind)
-        return await self.work(self._executor.run, part.request, tuple(places), cancelled, part.plan)
+
+def _finish(emit: query.Emit, cancelled: Cancellation) -> AnswerPart:
+    return AnswerPart(list(query.finish(emit.plan, emit.partial, cancelled)), continues=emit.continues)
 
 
-async def _single_part(series: list[SeriesBlock]) -> AsyncGenerator[AnswerPart, None]:
-    yield AnswerPart(series)
+def _names_few(request: ReadRequest) -> bool:
+    return 0 < len(request.names) <= _FEW_NAMES and not request.patterns
+
+
+def _size_bytes(answer: OwnerAnswer) -> int:
+    if isinstance(answer, query.SchemaAndPartial):
+        return 0 if answer.partial is None else answer.partial.size_bytes()
+    if isinstance(answer, query.RowBatches):
+        return sum(batch.nbytes for batch in answer.batches)
+    return len(answer) if isinstance(answer, bytes) else answer.size_bytes()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import re
 from typing import Final
 
@@ -26,6 +27,7 @@ _GO_WORDING: Final = (
 _OPTIONS = re2.Options()
 _OPTIONS.log_errors = False
 _OPTIONS.max_mem = MAX_REGEX_BYTES
+_MAX_CACHED_CHARS = 256
 _REPETITION = re.compile(r"[?*+]|\{\d*,(\d*)\}")
 
 
@@ -38,12 +40,19 @@ def check_regex(pattern: str) -> None:
     """
     if len(pattern) > MAX_REGEX_CHARS:
         raise ValueError(f"error parsing regexp: it has {len(pattern)} characters, at most {MAX_REGEX_CHARS} are read")
+    (_check_short if len(pattern) <= _MAX_CACHED_CHARS else _check)(pattern)
+
+
+def _check(pattern: str) -> None:
     if _repetitions(pattern) > MAX_REGEX_REPETITIONS:
         raise ValueError(f"error parsing regexp: more than {MAX_REGEX_REPETITIONS} optional repetitions")
     try:
         re2.compile(pattern, _OPTIONS)
     except re2.error as error:
         raise ValueError(f"error parsing regexp: {_reason(error)}") from None
+
+
+_check_short = functools.lru_cache(maxsize=1024)(_check)
 
 
 def _repetitions(pattern: str) -> int:

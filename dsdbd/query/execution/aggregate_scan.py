@@ -9,9 +9,16 @@ from dsdbd.model.columns import Bools, Column, Int32s, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.query.execution.aggregate_state import AggregateStates, edge_rows, fold_states, segment_states
 from dsdbd.query.execution.bucket_starts import split_into_buckets
+from dsdbd.query.execution.kernel import IS_COMPILED, compiled_buckets
 from dsdbd.query.execution.scan import ScannedRows
 from dsdbd.query.functions import selectors
-from dsdbd.query.functions.aggregates import POINT_ORDER_MATTERS, partial_form, select_rows, selection_criteria
+from dsdbd.query.functions.aggregates import (
+    POINT_ORDER_MATTERS,
+    partial_form,
+    returns_point,
+    select_rows,
+    selection_criteria,
+)
 from dsdbd.query.logical_plan import CallPlan, SelectPlan
 from dsdbd.query.tables.column_ops import dictionary_column
 from dsdbd.query.tables.groups import group_order, tag_values
@@ -19,6 +26,8 @@ from dsdbd.query.tables.sorting import run_lengths, run_starts
 from dsdbd.query.tables.table import NO_SERIES_KEYS, Table, encode_series_keys
 
 TimeRange = tuple[int, int]
+_MAX_COMPILED_SEGMENT_ROWS = 4_096
+"""NumPy is quicker than the kernel at reducing longer runs."""
 
 
 class _Segments(msgspec.Struct, frozen=True):
@@ -41,6 +50,9 @@ def aggregate_rows(
 
     ``scanned``: first and last time, inclusive, of the scan.
     """
+    compiled = _aggregate_compiled(plan, rows, scanned)
+    if compiled is not None:
+        return compiled
     segments = _segments(plan, rows)
     states: dict[str, Column] = {}
     tables: list[Table | None] = [None] * len(plan.calls)
@@ -70,6 +82,38 @@ def aggregate_rows(
     if len(rows.run_starts) == 1:
         return states_of_rows, tables  # the buckets of one series are distinct and in order
     return fold_states(plan.calls, states_of_rows, plan.grid_ns), tables
+
+
+def _aggregate_compiled(
+    plan: SelectPlan, rows: ScannedRows, scanned: TimeRange
+) -> tuple[AggregateStates | None, list[Table | None]] | None:
+    """Return the result of ``aggregate_rows`` from the compiled kernel; None if it does not support the plan."""
+    if not IS_COMPILED or plan.refs or rows.derived or (plan.timezone and plan.interval_ns):
+        return None
+    calls, is_point = plan.calls, returns_point(plan)
+    if len(rows.time_ns) > _MAX_COMPILED_SEGMENT_ROWS * len(rows.run_starts) and not plan.interval_ns:
+        return None
+    if is_point and calls[0].function not in ("first", "last"):
+        return None
+    if len(calls) > 1 and any(call.transforms for call in calls):
+        if any(plan.call_range(call) != scanned for call in calls):
+            return None
+    elif plan.call_range(calls[0]) != scanned:
+        return None
+    columns = [rows.column(call.ref, cast=not call.any_type) for call in calls]
+    functions = [call.function for call in calls]
+    found = compiled_buckets.aggregate(rows, functions, columns, plan.interval_ns, plan.offset_ns)
+    if found is None:
+        return None
+    states = AggregateStates(rows.groups, *found)
+    if all(column.valid is not None for column in columns):
+        states = _with_values(states)
+    if not is_point:
+        return states, [None] * len(calls)
+    # The result has no other column of the point, so its series does not matter.
+    time, value = states.columns["0:time"].values, states.columns["0:value"]
+    series, point = np.zeros(len(time), dtype=np.int32), {"value": Column(value.type, value.values)}
+    return None, [Table(rows.groups, NO_SERIES_KEYS, states.group, states.bucket, time, series, point)]
 
 
 def aggregate_every_row(plan: SelectPlan, rows: ScannedRows) -> AggregateStates:

@@ -11,10 +11,14 @@ from msgspec.structs import replace
 from dsdbd.model.columns import Column, Int32s, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.query.execution.fill_local_time import check_filled_rows, lay_out_local_rows
+from dsdbd.query.execution.kernel import IS_COMPILED, compiled_buckets
 from dsdbd.query.logical_plan import CallPlan, SelectPlan
 from dsdbd.query.tables.column_ops import fill_missing, take_or_missing
 from dsdbd.query.tables.sorting import run_lengths, run_starts
 from dsdbd.query.tables.table import Table
+
+_MAX_COMPILED_ROWS = 16_384
+"""Larger results are checked against the limits of a query first."""
 
 
 class _FilledRows(msgspec.Struct, frozen=True):
@@ -82,8 +86,14 @@ def _lay_out_rows(plan: SelectPlan, ranges: Sequence[tuple[int, int]], table: Ta
     last = plan.bucket_start(high_ns)
     if plan.bounded_below:
         first_of_all = plan.bucket_start(low_ns)
-        if ((last - first_of_all) // plan.interval_ns + 1) * len(table.groups) == len(table) and not most:
+        steps = (last - first_of_all) // plan.interval_ns + 1
+        if steps * len(table.groups) == len(table) and not most:
             return _FilledRows(np.arange(len(table)), table.group, table.bucket)
+        is_small = 0 < steps * len(table.groups) <= _MAX_COMPILED_ROWS and -(2**62) < first_of_all <= last < 2**62
+        if IS_COMPILED and is_small and not most:
+            found = compiled_buckets.lay_out(table.group, table.bucket, first_of_all, plan.interval_ns, steps)
+            if found is not None:
+                return _FilledRows(*found)
     starts = run_starts(table.group)
     first = np.full(len(starts), first_of_all) if plan.bounded_below else table.bucket[starts]
     counts = (last - first) // plan.interval_ns + 1

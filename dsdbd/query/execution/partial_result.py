@@ -8,11 +8,13 @@ import msgspec
 
 from dsdbd.errors import CorruptData, RequestError
 from dsdbd.limits import MAX_QUERY_ROWS
+from dsdbd.query.execution import compact_format
 from dsdbd.query.execution.aggregate_state import AggregateStates, concat_states, fold_states, state_names
 from dsdbd.query.execution.raw_points import limit_rows
 from dsdbd.query.execution.wire_format import decode_parts, encode_parts
 from dsdbd.query.functions import aggregates
 from dsdbd.query.logical_plan import SelectPlan
+from dsdbd.query.schema import MeasurementSchema
 from dsdbd.query.tables.table import Table, concat_tables, sort_table
 from dsdbd.system import query_memory
 
@@ -37,6 +39,13 @@ class PartialResult(msgspec.Struct, frozen=True):
     def size_bytes(self) -> int:
         """Return the memory of the rows."""
         return sum(part.size_bytes() for part in (self.states, *self.tables) if part is not None)
+
+
+class SchemaAndPartial(msgspec.Struct, frozen=True):
+    """The schemas in some shards and their partial result, which is None if it has too many rows."""
+
+    schema: dict[str, MeasurementSchema]
+    partial: PartialResult | None
 
 
 class PartialCollector(msgspec.Struct):
@@ -111,14 +120,16 @@ def merge(plan: SelectPlan, partials: Iterable[PartialResult]) -> PartialResult:
     return collected.result()
 
 
-def encode_partial(partial: PartialResult) -> bytes:
-    """Encode a partial result: MessagePack around Arrow IPC streams."""
+def encode_partial(partial: PartialResult, *, compact: bool = False) -> bytes:
+    """Encode a partial result. ``compact`` allows a cheaper format, which versions before 0.3.0 cannot decode."""
+    if compact and (encoded := compact_format.encode_parts(partial.states, partial.tables)) is not None:
+        return encoded
     return encode_parts(partial.states, partial.tables)
 
 
 def decode_partial(plan: SelectPlan, data: bytes) -> PartialResult:
     """Decode a partial result; raises CorruptData, also for the result of another plan."""
-    states, tables = decode_parts(data)
+    states, tables = compact_format.decode_parts(data) if data.startswith(compact_format.MAGIC) else decode_parts(data)
     if len(tables) != max(len(plan.calls), 1):
         raise CorruptData("a partial query result does not belong to the plan it was asked for")
     if states is not None and not state_names(plan.calls) <= set(states.columns):

@@ -23,9 +23,15 @@ cdef extern from "row_writer.hpp" namespace "json_rows" nogil:
         const char* texts
         int64_t distinct
         int64_t unit_ns
-    int64_t write_rows(
-        string&, vector[Column]&, const char*, int64_t, int64_t, size_t
-    ) except +
+    cdef cppclass Series:
+        const int64_t* starts
+        int64_t count
+        int64_t rows
+        vector[string] heads
+        string tail
+    int64_t write_rows(string&, vector[Column]&, Series&, int64_t, int64_t, size_t) except +
+
+cdef int64_t CELLS_WITH_GIL = 4_096
 
 _KINDS = {"float": FLOAT, "integer": INTEGER, "boolean": BOOLEAN, "string": TEXT, "time": TIME}
 
@@ -67,13 +73,17 @@ cdef class RowWriter:
         self.held.append(data)
         return found
 
-    def write(self, const unsigned char[::1] separators, int64_t start, int64_t stop, size_t most_bytes):
-        """Rows from ``start``, each with its separator behind it, and the row behind the last; fewer than up to ``stop``
-        where there are ``most_bytes`` before."""
+    def write(self, starts, list heads, bytes tail, int64_t start, int64_t stop, int64_t size, size_t most_bytes):
         cdef string out
-        cdef const char* ends = <const char*> &separators[0]
+        cdef Series series
         cdef int64_t row
-        with nogil:
-            out.reserve(64 * (stop - start))
-            row = write_rows(out, self.columns, ends, start, stop, most_bytes)
+        series.starts, series.count, series.rows, series.tail = <const int64_t*> self.address(starts), len(starts), size, tail
+        series.heads = heads
+        out.reserve(24 * self.columns.size() * (stop - start))
+        # Releasing the GIL can delay a small result for longer than writing it takes.
+        if (stop - start) * <int64_t> self.columns.size() > CELLS_WITH_GIL:
+            with nogil:
+                row = write_rows(out, self.columns, series, start, stop, most_bytes)
+        else:
+            row = write_rows(out, self.columns, series, start, stop, most_bytes)
         return PyBytes_FromStringAndSize(out.data(), out.size()), row

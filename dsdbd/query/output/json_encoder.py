@@ -6,7 +6,6 @@ Whole columns become text a few thousand rows at a time, so that no step holds t
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from functools import partial
 from typing import Any
 
 import msgspec
@@ -206,33 +205,39 @@ def _quoted(texts: Any, codes: Int32s) -> Iterator[str]:
 
 def _encode_columns(rows: _SeriesOfRows, unit_ns: int | None) -> Iterator[bytes]:
     """Encode whole columns some thousand rows at a time; a piece may end in the middle of a series."""
-    write = _row_writer(rows, unit_ns)
-    size = len(rows)
-    lasts = np.append(rows.starts[1:], size) - 1 if len(rows.starts) > 1 else np.array([size - 1])
+    columns = None if _compiled is None or rows.timezone else buffers_of(rows.data, rows.time_column, unit_ns)
+    if columns is None or _compiled is None:
+        yield from _encode_with_numpy(rows, unit_ns)
+        return
+    writer, starts, size, start = _compiled(columns), np.ascontiguousarray(rows.starts, np.int64), len(rows), 0
+    step = ENCODE_ROWS
+    while start < size:
+        stop = min(start + step, size)
+        first, last = (0, len(starts)) if stop - start == size else starts.searchsorted((start, stop)).tolist()
+        heads = rows.heads(first, last) if last > first else []
+        text, stop = writer.write(starts, heads, rows.tail, start, stop, size, _PIECE_BYTES)
+        yield text
+        start, step = stop, min(2 * (stop - start), ENCODE_ROWS)
+
+
+def _encode_with_numpy(rows: _SeriesOfRows, unit_ns: int | None) -> Iterator[bytes]:
+    cells, size = [CellTexts(column, JSON) for column in rows.data], len(rows)
+    lasts = np.append(rows.starts[1:], size) - 1
     start = 0
     while start < size:
         stop = min(start + ENCODE_ROWS, size)
         last_rows = lasts[lasts.searchsorted(start) : lasts.searchsorted(stop)]
         separators = _COMMAS[: stop - start].copy()
         separators[last_rows - start] = ord("\n")
-        text, stop = write(separators, start, stop, _PIECE_BYTES)
+        text, stop = _write_rows(rows, cells, unit_ns, separators, start, stop)
         yield _insert_heads(rows, start, stop, text.split(b"\n"))
         start = stop
 
 
-def _row_writer(rows: _SeriesOfRows, unit_ns: int | None) -> Callable[[Any, int, int, int], tuple[bytes, int]]:
-    """Writes rows, each with its separator behind it, and returns the row behind the last; see ``RowWriter.write``."""
-    if _compiled is not None and (unit_ns is not None or not rows.timezone):
-        columns = buffers_of(rows.data, rows.time_column, unit_ns)
-        if columns is not None:
-            return _compiled(columns).write
-    return partial(_write_rows, rows, [CellTexts(column, JSON) for column in rows.data], unit_ns)
-
-
 def _write_rows(
-    rows: _SeriesOfRows, cells: Sequence[CellTexts], unit_ns: int | None, separators: Any, start: int, stop: int, _: int
+    rows: _SeriesOfRows, cells: Sequence[CellTexts], unit_ns: int | None, separators: Any, start: int, stop: int
 ) -> tuple[bytes, int]:
-    """``RowWriter.write`` in Python."""
+    """Return the text of some rows, each followed by its separator, and the next row."""
     stop = start + piece_rows(cells, start, stop)
     parts: list[Part] = []
     for position, cell in enumerate(cells):

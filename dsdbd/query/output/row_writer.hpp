@@ -2,6 +2,7 @@
 
 #pragma once
 
+#include <algorithm>
 #include <charconv>
 #include <cmath>
 #include <cstdint>
@@ -177,13 +178,24 @@ private:
     }
 };
 
-// Appends rows from ``start`` until ``stop``, or until there are ``most_bytes``, each with its separator behind it.
-// Returns the row behind the last.
-inline int64_t write_rows(std::string& out, std::vector<Column>& columns, const char* separators, int64_t start,
+// The series of `rows` rows. `heads` has the text before each series that starts in the rows to write.
+struct Series {
+    const int64_t* starts = nullptr;
+    int64_t count = 0, rows = 0;
+    std::vector<std::string> heads;
+    std::string tail;
+};
+
+// Appends the rows from `start` until `stop`, or until there are `most_bytes`. Returns the next row.
+inline int64_t write_rows(std::string& out, std::vector<Column>& columns, const Series& series, int64_t start,
                           int64_t stop, size_t most_bytes) {
     TimeWriter times;
-    int64_t row = start;
-    for (; row < stop && out.size() < most_bytes; ++row) {
+    int64_t row = start, next = std::lower_bound(series.starts, series.starts + series.count, start) - series.starts;
+    for (size_t head = 0; row < stop && out.size() < most_bytes; ++row) {
+        if (next < series.count && series.starts[next] == row) {
+            if (next++) out += ',';
+            out += series.heads.at(head++);
+        }
         char before = '[';
         for (Column& column : columns) {
             out += before;
@@ -191,7 +203,8 @@ inline int64_t write_rows(std::string& out, std::vector<Column>& columns, const 
             before = ',';
         }
         out += ']';
-        out += separators[row - start];
+        if (row + 1 == (next < series.count ? series.starts[next] : series.rows)) out += series.tail;
+        else out += ',';
     }
     return row;
 }

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Hashable, Mapping, Sequence
 from functools import reduce
+from typing import NamedTuple
 from zoneinfo import ZoneInfo
 
+import msgspec
 import re2
 from msgspec.structs import replace
 
@@ -13,8 +15,9 @@ from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import column_name, to_text
 from dsdbd.influxql.where import TimeRange, split_by_time
-from dsdbd.limits import MAX_QUERY_BUCKETS
+from dsdbd.limits import MAX_QUERY_BUCKETS, MAX_STATEMENT_CACHE_BYTES
 from dsdbd.model.field_type import FieldType
+from dsdbd.model.memo import BoundedCache
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.functions import math_functions
 from dsdbd.query.functions.aggregates import SELECTORS
@@ -36,7 +39,7 @@ from dsdbd.query.logical_plan import (
     predicate_to_wire,
 )
 from dsdbd.query.plan.calls import add_top_bottom_columns, call_type, check_input_type, plan_aggregate, plan_transform
-from dsdbd.query.plan.conditions import constant, split_row_condition, without_absent_fields
+from dsdbd.query.plan.conditions import check_condition, constant, split_row_condition, without_absent_fields
 from dsdbd.query.plan.select_list import column_names, expand_dimensions, expand_fields, is_time_column, simplify_select
 from dsdbd.query.plan.subquery_scope import OuterScope, condition_schema, subquery_source
 from dsdbd.query.plan.validation import check_select, group_by_time
@@ -45,6 +48,8 @@ from dsdbd.query.schema import MeasurementSchema, Schemas, SubqueryColumns, matc
 OWN_TYPE = "own"
 """Internal cast: the reference has the type that ``Planner.own_types`` lists for its name."""
 _NUMBERS = (FieldType.FLOAT, FieldType.INTEGER)
+_BYTES_PER_ENCODED_BYTE = 10
+"""An estimate of the memory of plans and syntax trees."""
 _BITWISE = ("&", "|", "^")
 _CASTS = {"float": "float", "integer": "integer", "unsigned": "integer", "string": "string", "boolean": "boolean"}
 
@@ -73,6 +78,37 @@ def _matches(source: ast.Measurement, names: Collection[str]) -> list[str]:
 def _identity(schema: MeasurementSchema) -> tuple[int, ...]:
     """Return a key that is equal for schemas that share their fields and tags, regardless of their extents."""
     return id(schema.fields), id(schema.tags), id(schema.subquery), id(schema.mixed_fields)
+
+
+class _SelectList(NamedTuple):
+    """The part of a plan that depends on neither the condition nor the names of the measurements.
+
+    ``select`` keeps the objects alive whose IDs are in the cache key. ``group_by`` is simplified.
+    """
+
+    select: ast.Select
+    group_by: tuple[ast.Expr, ...]
+    dimensions: list[str]
+    fields: tuple[ast.Field, ...]
+    listed_fields: tuple[ast.Field, ...]
+    plan: SelectPlan
+
+
+_select_lists: BoundedCache[Hashable, _SelectList] = BoundedCache(MAX_STATEMENT_CACHE_BYTES)
+"""The key includes the fields and tags, so a write never invalidates an entry: a new field or tag selects another."""
+
+
+def _select_list_key(select: ast.Select, schema: MeasurementSchema) -> Hashable | None:
+    """Return everything that a ``_SelectList`` depends on, or None if a name has several types.
+
+    Statements of the same shape share their select list and their dimensions, so these are compared by identity.
+    """
+    if schema.mixed_fields or not schema.tags.isdisjoint(schema.fields):
+        return None
+    clauses = select.fill, repr(select.fill_value), select.sort, select.timezone, select.target is None
+    limits = select.limit, select.offset, select.slimit, select.soffset
+    columns = tuple(schema.fields), tuple(map(id, schema.fields.values())), schema.tags
+    return id(select.fields), id(select.dimensions), clauses, limits, columns
 
 
 class _TypeMismatch(RequestError):
@@ -112,14 +148,34 @@ class Planner:
     def plan(self, select: ast.Select) -> SelectPlan:
         """Plan a statement without subqueries."""
         refuse_unsupported(select)
-        select = simplify_select(select)
-        interval_and_offset = group_by_time(select.dimensions, self._now_ns)
-        check_select(select, has_interval=interval_and_offset[0] > 0)
-        self.resolve_names(select)
-        return self.build(select, interval_and_offset=interval_and_offset)
+        self._resolve_measurements(select)
+        key = _select_list_key(select, self.source_schema)
+        cached = None if key is None else _select_lists.get(key)
+        if cached is not None:
+            check_condition(select.condition)
+            _, dimensions, self.dimensions, self.fields, self._listed_fields, plan = cached
+            interval_ns, offset_ns = group_by_time(dimensions, self._now_ns)
+            self._refs, self._calls = plan.refs, plan.calls
+            parts = self._time_ranges(select, interval_ns)
+            return _checked(self._with_sources(replace(plan, offset_ns=offset_ns), parts))
+        simple = simplify_select(select)
+        interval_and_offset = group_by_time(simple.dimensions, self._now_ns)
+        check_select(simple, has_interval=interval_and_offset[0] > 0)
+        self._expand_names(simple)
+        plan = self.build(simple, interval_and_offset=interval_and_offset)
+        # The seed of a sample is the current time.
+        if key is not None and all(call.function != "sample" for call in plan.calls):
+            bare, bare_plan = replace(select, sources=(), condition=None), replace(plan, sources=[], parts=[])
+            cached = _SelectList(bare, simple.dimensions, self.dimensions, self.fields, self._listed_fields, bare_plan)
+            _select_lists.put(key, cached, _BYTES_PER_ENCODED_BYTE * len(msgspec.msgpack.encode((key, cached))))
+        return plan
 
     def resolve_names(self, select: ast.Select) -> None:
         """Look up the measurements, and expand wildcards and patterns."""
+        self._resolve_measurements(select)
+        self._expand_names(select)
+
+    def _resolve_measurements(self, select: ast.Select) -> None:
         # Thousands of measurements usually have only a few distinct schemas.
         distinct: dict[tuple[int, ...], MeasurementSchema] = {}
         self.measurements = [
@@ -129,6 +185,8 @@ class Planner:
         ]
         if distinct:
             self.source_schema = reduce(merge_schema, distinct.values())
+
+    def _expand_names(self, select: ast.Select) -> None:
         self.dimensions = expand_dimensions(select.dimensions, self.source_schema)
         # With a pattern among the dimensions ``*`` stands for no tag at all, as in InfluxDB 1.x.
         patterns = any(isinstance(expr, ast.RegexLiteral) for expr in select.dimensions)
@@ -160,12 +218,8 @@ class Planner:
 
         ``outer``: scope that a subquery inherits. ``interval_and_offset``: of GROUP BY time, if they are known.
         """
-        zone = ZoneInfo(select.timezone) if select.timezone else None
         interval_ns, offset_ns = interval_and_offset or group_by_time(select.dimensions, self._now_ns)
-        parts = [
-            (condition, *self._bounds(times, interval_ns))
-            for condition, times in split_by_time(select.condition, self._now_ns, zone)
-        ]
+        parts = self._time_ranges(select, interval_ns)
         if outer is not None:
             parts = outer.cut(parts)
         self._in_subquery = outer is not None
@@ -174,15 +228,10 @@ class Planner:
         columns = [
             OutputColumn(name, self._expr(field.expr)) for name, field in zip(column_names(fields), fields, strict=True)
         ]
-        read = self.measurements if self._reads_fields() else []
-        ranges = [
-            PlanPart(low, high, _source_plans(read, condition, dimensions, self.source_schema))
-            for condition, low, high in parts
-        ]
         plan = SelectPlan(
-            min_ns=ranges[0].min_ns,
-            max_ns=ranges[-1].max_ns,
-            sources=ranges[0].sources if len(ranges) == 1 else _common_sources(ranges),
+            min_ns=MIN_TIME_NS,
+            max_ns=MAX_TIME_NS,
+            sources=[],
             columns=columns,
             refs=self._refs,
             calls=self._calls,
@@ -199,12 +248,32 @@ class Planner:
             slimit=select.slimit,
             soffset=select.soffset,
             timezone="" if select.timezone in (None, "UTC") else select.timezone,
+        )
+        plan = self._with_sources(plan, parts)
+        return _checked(plan if outer is None else outer.apply_to(plan))
+
+    def _time_ranges(self, select: ast.Select, interval_ns: int) -> list[tuple[ast.Expr | None, int, int]]:
+        """Return each inclusive time range of the statement, after the condition that applies in it."""
+        zone = ZoneInfo(select.timezone) if select.timezone else None
+        return [
+            (condition, *self._bounds(times, interval_ns))
+            for condition, times in split_by_time(select.condition, self._now_ns, zone)
+        ]
+
+    def _with_sources(self, plan: SelectPlan, parts: Sequence[tuple[ast.Expr | None, int, int]]) -> SelectPlan:
+        """Add the time ranges and the measurements with their conditions to a plan."""
+        read = self.measurements if self._reads_fields() else []
+        ranges = [
+            PlanPart(low, high, _source_plans(read, condition, plan.dimensions, self.source_schema))
+            for condition, low, high in parts
+        ]
+        return replace(
+            plan,
+            min_ns=ranges[0].min_ns,
+            max_ns=ranges[-1].max_ns,
+            sources=ranges[0].sources if len(ranges) == 1 else _common_sources(ranges),
             parts=[] if len(ranges) == 1 else ranges,
         )
-        if outer is not None:
-            plan = outer.apply_to(plan)
-        _refuse_too_many_buckets(plan)
-        return plan
 
     def _bounds(self, times: TimeRange, interval_ns: int) -> tuple[int, int]:
         low = MIN_TIME_NS if times.min_ns is None else max(times.min_ns, MIN_TIME_NS)
@@ -498,10 +567,10 @@ def refuse_unsupported(select: ast.Select) -> None:
         raise RequestError("only ORDER BY time supported at this time")
 
 
-def _refuse_too_many_buckets(plan: SelectPlan) -> None:
-    """Raise RequestError when the answer has more buckets than the limit; without fill() only those with points are."""
+def _checked(plan: SelectPlan) -> SelectPlan:
+    """Return the plan. Raises RequestError if its result has too many buckets; ``fill(none)`` omits the empty ones."""
     if not plan.interval_ns or not plan.bounded_below or not plan.calls or plan.fill == "none":
-        return
+        return plan
     buckets = sum(max((high - low) // plan.interval_ns + 1, 0) for low, high in plan.ranges)
     if plan.limit and not any(call.transforms for call in plan.calls):
         buckets = min(buckets, plan.limit + plan.offset)
@@ -510,3 +579,4 @@ def _refuse_too_many_buckets(plan: SelectPlan) -> None:
             f"GROUP BY time makes {buckets} buckets in the time range of the query, the limit is {MAX_QUERY_BUCKETS}; "
             "use a longer interval or a shorter range"
         )
+    return plan

@@ -14,6 +14,8 @@ from dsdbd.model.columns import Int32s, Int64s
 from dsdbd.model.scan import SeriesSet
 from dsdbd.query.tables.sorting import merge_sorted_texts, number_distinct_rows, sorted_texts, stable_order, take_texts
 
+_FEW_SERIES = 64
+_STRING = pa.string()
 _CACHED_NAMES = 256
 """Number of cached measurement names: creating an Arrow array for one costs more than grouping a few series."""
 
@@ -59,6 +61,8 @@ def group_series(series: SeriesSet, dimensions: Sequence[str]) -> tuple[GroupSet
         names, of_series = _name_array(series.measurement), np.zeros(size, dtype=np.int32)
         if not dimensions:
             return single_group(series.measurement, min(size, 1)), of_series
+        if 0 < size <= _FEW_SERIES:
+            return _group_few(names, series, dimensions)
     else:
         names, of_series = pa.array(series.of_many[0], pa.string()), series.of_many[1]
         if not dimensions:
@@ -72,6 +76,19 @@ def group_series(series: SeriesSet, dimensions: Sequence[str]) -> tuple[GroupSet
     one_each, number = number_distinct_rows(columns, [len(names), *map(len, texts)], size)
     name_codes, *codes_of = (codes[one_each] for codes in columns)
     return GroupSet(names, name_codes, tuple(texts), tuple(codes_of)), number
+
+
+def _group_few(names: Any, series: SeriesSet, dimensions: Sequence[str]) -> tuple[GroupSet, Int32s]:
+    """Group a few series of one measurement with Python's lists, which cost less than calls of NumPy and Arrow."""
+    keys = list(zip(*[series.texts(tag_key) for tag_key in dimensions], strict=True))
+    numbers = {key: number for number, key in enumerate(sorted(set(keys)))}
+    texts, codes = [], []
+    for values in zip(*numbers, strict=True):
+        places = {text: place for place, text in enumerate(sorted(set(values)))}
+        texts.append(pa.array(list(places), _STRING))
+        codes.append(np.array([places[text] for text in values], np.int32))
+    groups = GroupSet(names, np.zeros(len(numbers), np.int32), tuple(texts), tuple(codes))
+    return groups, np.array([numbers[key] for key in keys], np.int32)
 
 
 @lru_cache(maxsize=_CACHED_NAMES)

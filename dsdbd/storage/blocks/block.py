@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from collections.abc import Set as AbstractSet
-from typing import Protocol
+from typing import Any, Protocol
 
 import msgspec
 
 from dsdbd.errors import CorruptData
-from dsdbd.model.columns import Column, Int64s
+from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import FieldType
+
+Decoded = tuple[int, Any, Bools | None]
+"""The first row of a decoded part of a column, its values, and its validity mask."""
 
 
 class Runs(msgspec.Struct, frozen=True):
@@ -72,11 +75,14 @@ class Block(Protocol):
     def times(self, starts: Int64s, stops: Int64s) -> Int64s:
         """Times in nanoseconds."""
 
-    def times_within(self, start: int, stop: int, min_ns: int, max_ns: int) -> tuple[int, Int64s]:
-        """Of neighbouring rows of one series those within inclusive times: the first one, and their times."""
+    def narrow(self, start: int, stop: int, min_ns: int, max_ns: int) -> tuple[int, int]:
+        """Cut the row range of one series to a range that includes its rows within inclusive times, without reading."""
 
-    def rows_of(self, field: str, start: int, stop: int) -> Column:
-        """Values of a field in neighbouring rows; no copy where they lie in one portion."""
+    def decoded(self, field: str | None, row: int) -> Decoded | None:
+        """Return the array of a field, or of the timestamps for None, that includes a row; None if it is not cached."""
+
+    def decode(self, start: int, stop: int, fields: Sequence[str]) -> None:
+        """Add the timestamps and fields of a row range to the cache. Raises DamagedBlock, OSError."""
 
     def versions(self, starts: Int64s, stops: Int64s) -> Int64s:
         """Row versions."""

@@ -72,13 +72,6 @@ def gather(values: Any, starts: Int64s, stops: Int64s) -> Any:
     return values[_expand_cached(starts, stops)]
 
 
-def cut_times(times: Int64s, start: int, min_ns: int, max_ns: int) -> tuple[int, Int64s]:
-    """Of ascending times (at least one) those within inclusive ones; ``start``: row of the first, before and after."""
-    low = int(times.searchsorted(min_ns)) if times[0] < min_ns else 0
-    high = int(times.searchsorted(max_ns, side="right")) if times[-1] > max_ns else len(times)
-    return start + low, times[low:high]
-
-
 def slice_column(column: Column, start: int, stop: int) -> Column:
     """Rows of a column, a view."""
     valid = None if column.valid is None else column.valid[start:stop]

@@ -56,6 +56,10 @@ class FieldNumbers:
         found = self._numbers.get((measurement, key, field_type))
         return self._add(NumberedField(measurement, key, field_type)) if found is None else found
 
+    def find(self, measurement: str, key: str, field_type: FieldType) -> int:
+        """Return the number of a field, or -1 if it is unknown."""
+        return self._numbers.get((measurement, key, field_type), -1)
+
     def numbers(self, fields: Sequence[tuple[str, str, FieldType]]) -> Int64s:
         """As ``number`` for several fields: agents send the same ones again and again."""
         known: dict[Any, int] = self._numbers

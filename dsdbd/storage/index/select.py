@@ -8,7 +8,7 @@ import numpy as np
 import re2
 
 from dsdbd.model.columns import Bools, Int64s
-from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, TagPredicate
+from dsdbd.model.predicate import AllOf, AnyOf, TagEquals, TagMatches, TagPredicate, literal_alternatives
 from dsdbd.storage.index.series_table import SeriesTable
 
 _STEP = 1 << 20
@@ -16,6 +16,8 @@ _MANY = 8
 """More values than this of one tag are found in one pass over its codes."""
 _FEW_ROWS = 4_096
 """For up to so many series one pass for all values is quicker than one for each."""
+_MAX_LITERAL_CHARS = 1_000
+"""Patterns up to this length are cached, and those that only list strings are looked up without RE2."""
 _NONE: Int64s = np.empty(0, dtype=np.int64)
 
 
@@ -29,6 +31,11 @@ def select_rows(table: SeriesTable, predicate: TagPredicate, count: int, within:
             return _with_code(table, place, table.dictionaries[place].code(value), negated, count, within)
         case TagMatches(key, pattern, negated):
             place = table.places.get(key)
+            texts = literal_alternatives(pattern) if len(pattern) <= _MAX_LITERAL_CHARS else None
+            if texts is not None:
+                parts = tuple([TagEquals(key, text, negated) for text in texts])
+                equal = parts[0] if len(parts) == 1 else AllOf(parts) if negated else AnyOf(parts)
+                return select_rows(table, equal, count, within)
             if place is None:
                 return within if (re2.search(pattern, "") is not None) != negated else _NONE
             return _with_codes(table, place, table.dictionaries[place].matching(pattern) != negated, count, within)

@@ -7,12 +7,18 @@ from collections.abc import Callable, Iterable, Iterator
 import numpy as np
 
 from dsdbd.model.columns import Points
+from dsdbd.model.scan import Extent
 from dsdbd.storage.blocks.rows import join_fields
 from dsdbd.storage.blocks.value_table import ValueTable
 from dsdbd.storage.catalog.field_numbers import FieldNumbers
 from dsdbd.storage.measurement.head_table import HeadTable
 from dsdbd.storage.measurement.head_values import HeadValues
 from dsdbd.storage.measurement.shard_series import ShardSeries
+from dsdbd.storage.nonblocking import check_may_scan
+from dsdbd.storage.scan.kernel import IS_COMPILED, compiled_scan
+
+_MAX_BACKLOG = 8_192
+"""A small scan searches this many values of all measurements in a few microseconds."""
 
 
 class Head:
@@ -40,6 +46,8 @@ class Head:
         self._numbers = numbers
         self._copies: dict[str, tuple[HeadTable | None, int]] = {}
         """By measurement the copy of its values, and how many of all values were looked at for that."""
+        self._backlogs: dict[str, tuple[int, Extent | None]] = {}
+        """By measurement, how many of all values ``backlog`` has examined, and its result."""
 
     def add(self, points: Points, version: int, series: ShardSeries) -> None:
         """Append rows as ``HeadTable.add`` does."""
@@ -61,16 +69,51 @@ class Head:
         found = [self.dense.get(measurement), self._copy(measurement, series)]
         return [table for table in found if table is not None]
 
+    def backlog(self, measurement: str, series: ShardSeries) -> Extent | None:
+        """Return the extent of the values that the copy of a measurement lacks, or None if it lacks none.
+
+        Copying after every write would cost more than a small scan, which reads ``uncopied`` instead. The values are
+        copied now if they are many, or if one of them belongs to a series that ``series`` does not have yet.
+        """
+        copied, total = self._copies.get(measurement, (None, 0))[1], len(self.values)
+        checked, extent = self._backlogs.get(measurement, (copied, None))
+        if checked == total:
+            return extent
+        found = None
+        if IS_COMPILED and total - copied <= _MAX_BACKLOG:
+            found = compiled_scan.extent(self.values.newest(checked), self._numbers.of(measurement), series.mask())
+        if found is None:
+            self._copy(measurement, series)
+            return None
+        rows, low, high = found
+        if extent is not None:
+            extent = Extent(rows + extent.rows, min(low, extent.min_ns), max(high, extent.max_ns))
+        elif rows:
+            extent = Extent(rows, low, high)
+        self._backlogs[measurement] = total, extent
+        return extent
+
+    def uncopied(self, measurement: str) -> list[ValueTable]:
+        """Return values that include the ``backlog`` of a measurement, and none of its other values."""
+        return self.values.newest(self._copies.get(measurement, (None, 0))[1])
+
+    def existing_tables(self, measurement: str) -> list[HeadTable]:
+        """Return the rows of a measurement without its ``backlog``."""
+        found = self.dense.get(measurement), self._copies.get(measurement, (None, 0))[0]
+        return [table for table in found if table is not None]
+
     def _copy(self, measurement: str, series: ShardSeries) -> HeadTable | None:
         table, looked_at = self._copies.get(measurement, (None, 0))
         if looked_at == len(self.values):
             return table
+        check_may_scan((len(self.values) - looked_at) // 2)
         new = self.values.since(looked_at, measurement)
         if len(new):
             table = table or HeadTable()
             series.add(np.unique(new.series))
             self._fill(table, measurement, new)
         self._copies[measurement] = table, len(self.values)
+        self._backlogs.pop(measurement, None)
         return table
 
     def _fill(self, table: HeadTable, measurement: str, values: ValueTable) -> None:
@@ -89,6 +132,7 @@ class Head:
         else:
             self.values.drop(measurement)
             self._copies[measurement] = None, len(self.values)
+            self._backlogs.pop(measurement, None)
         table.clear()
 
     def dense_values(self, measurements: Iterable[str]) -> Iterator[ValueTable]:

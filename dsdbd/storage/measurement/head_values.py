@@ -18,6 +18,8 @@ _FAN = 64
 """So many parts of similar size are joined, so that each value is moved a few times and the parts stay few."""
 _SEARCHED_ROWS = 16_384
 """So many new values are compared one by one with the fields that a reader wants."""
+_JOINED_ROWS, _MAX_SMALL_PARTS = 2_048, 8
+"""A reader joins the newest parts up to this many values, once there are more than this many parts."""
 _SORTED_ROWS = 262_144
 """Values sorted at once, while writes wait."""
 
@@ -105,6 +107,23 @@ class HeadValues:
             found.append(part.take(np.isin(part.fields, fields)))
         values = concat_values(found)
         return values.take(np.argsort(values.column, kind="stable"))
+
+    def newest(self, place: int) -> list[ValueTable]:
+        """Return the values of all measurements from a position on, in few parts."""
+        parts, start, count = self._newer[0], len(self._newer[0]), 0
+        while start and count + len(parts[start - 1].column) <= _JOINED_ROWS:
+            start -= 1
+            count += len(parts[start].column)
+        if len(parts) - start > _MAX_SMALL_PARTS:
+            parts[start:] = [concat_values(parts[start:])]
+        found, first = [], self._rows
+        for part in reversed(parts):
+            size = len(part.column)
+            first -= size
+            found.append(part if first >= place else part.slice(place - first, size))
+            if first <= place:
+                return found
+        return [part for _, part in self._from(place)]
 
     def columns(self) -> Int64s:
         """Return the sorted columns that have values; the same array until there is a new one. Raises WouldBlock."""

@@ -9,8 +9,8 @@ import numpy as np
 
 from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
-from dsdbd.storage.blocks.block import Runs
-from dsdbd.storage.blocks.row_ranges import cut_times, expand, gather, gather_column, slice_column
+from dsdbd.storage.blocks.block import Decoded, Runs
+from dsdbd.storage.blocks.row_ranges import expand, gather, gather_column
 from dsdbd.storage.blocks.rows import Rows, column_bytes, concat_fields, fold_for_storage, series_starts, sort_rows
 
 _RUN_BYTES = 40
@@ -78,13 +78,21 @@ class MemoryBlock:
         found: Int64s = gather(self.time_ns, starts, stops)
         return found
 
-    def times_within(self, start: int, stop: int, min_ns: int, max_ns: int) -> tuple[int, Int64s]:
-        """Of neighbouring rows of one series those within inclusive times: the first one, and their times."""
-        return cut_times(self.time_ns[start:stop], start, min_ns, max_ns)
+    def narrow(self, start: int, stop: int, min_ns: int, max_ns: int) -> tuple[int, int]:
+        """Return the range unchanged, because searching the timestamps costs nothing."""
+        del min_ns, max_ns
+        return start, stop
 
-    def rows_of(self, field: str, start: int, stop: int) -> Column:
-        """Values of a field in neighbouring rows."""
-        return slice_column(self.columns[field], start, stop)
+    def decoded(self, field: str | None, row: int) -> Decoded:
+        """Return a whole field, or the timestamps for None."""
+        del row
+        if field is None:
+            return 0, self.time_ns, None
+        column = self.columns[field]
+        return 0, column.values, column.valid
+
+    def decode(self, start: int, stop: int, fields: Sequence[str]) -> None:
+        """Do nothing, because the rows are in memory."""
 
     def versions(self, starts: Int64s, stops: Int64s) -> Int64s:
         """Row versions."""

@@ -14,7 +14,6 @@ import msgspec
 
 from dsdbd.model.scan import MeasurementSummary
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
-from dsdbd.storage.reading.settled_rows import SettledRows
 from dsdbd.storage.reading.value_cache import ValueCache
 from dsdbd.storage.scan.block_reader import ScanSource
 from dsdbd.storage.settings import StoreSettings
@@ -26,14 +25,12 @@ _ENTRY_BYTES = 2_000
 class CachedMeasurement(msgspec.Struct):
     """What a set of shards has of a measurement, as long as ``changed`` is that of its series index.
 
-    ``summary``, ``rows``, ``settled``: None until they are asked for. ``settled``: with the changes of the files that
-    it is of, and None where there is none. ``size_bytes``: 0 when it is not in the cache any more.
+    ``summary`` and ``rows`` are None until they are needed. ``size_bytes`` is 0 after the entry was evicted.
     """
 
     changed: int
     summary: MeasurementSummary | None = None
     rows: ScanSource | None = None
-    settled: tuple[tuple[int, ...], SettledRows | None] | None = None
     size_bytes: int = _ENTRY_BYTES
     is_too_large: bool = False
     """Whether the rows proved too large to cache, although they are few."""
@@ -88,18 +85,10 @@ class MeasurementCache:
     def keep_rows(self, entry: CachedMeasurement, rows: ScanSource, size_bytes: int) -> None:
         """Add the rows to an entry; the entries that were not used for longest are evicted."""
         entry.rows = rows
-        self._grow(entry, size_bytes)
-
-    def keep_settled(self, entry: CachedMeasurement, files: tuple[int, ...], rows: SettledRows | None) -> None:
-        """As ``keep_rows``; ``files``: the changes of the files that the rows are of."""
-        entry.settled = files, rows
-        self._grow(entry, 0 if rows is None else rows.memory_bytes)
-
-    def _grow(self, entry: CachedMeasurement, more_bytes: int) -> None:
         with self._lock:
             if entry.size_bytes:
-                entry.size_bytes += more_bytes
-                self._bytes += more_bytes
+                entry.size_bytes += size_bytes
+                self._bytes += size_bytes
             self._evict(self._max_bytes)
 
     def size_bytes(self) -> int:

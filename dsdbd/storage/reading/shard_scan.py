@@ -9,33 +9,40 @@ from msgspec.structs import replace
 
 from dsdbd.errors import ShardUnavailable
 from dsdbd.model.field_type import FieldType
-from dsdbd.model.predicate import EVERY_SERIES
 from dsdbd.model.scan import Piece, ScanRequest
 from dsdbd.storage.blocks.block import DamagedBlock
 from dsdbd.storage.blocks.rows import Rows, concat_rows
 from dsdbd.storage.blocks.tombstone import DeletionMask, MeasurementTombstones, deletion_masks
+from dsdbd.storage.blocks.value_table import ValueTable
 from dsdbd.storage.index.series_index import SeriesIndex
-from dsdbd.storage.measurement.head_table import READER_ROWS, is_sparse
+from dsdbd.storage.measurement.head_table import READER_ROWS, HeadTable, is_sparse
 from dsdbd.storage.measurement.measurement import Measurement
 from dsdbd.storage.measurement.memory_block import MemoryBlock
+from dsdbd.storage.measurement.shared_rows import SharedRows
 from dsdbd.storage.nonblocking import check_may_read, check_may_scan, locked
-from dsdbd.storage.reading.settled_rows import SettledRows
 from dsdbd.storage.scan.block_reader import BlockReader, ScanSource
-from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS, RunLookup, WantedSeries
+from dsdbd.storage.scan.kernel import IS_COMPILED, compiled_scan
+from dsdbd.storage.scan.run_selection import RunLookup, WantedSeries
 from dsdbd.storage.scan.scan import Scan, with_first_pieces_together
 from dsdbd.storage.segment.reader import Segment
+from dsdbd.storage.settings import StoreSettings
 from dsdbd.storage.shard.state import ShardState
 from dsdbd.system import query_memory
 
 _MANY_SHARDS = 4
 _SMALL_ROWS = 1_024
 _LOOSE_ROW_BYTES = 32
+_MAX_SMALL_VALUES = 600_000
+"""The kernel copies what it reads, whereas the general scan returns views of long runs."""
+_SERIES_PER_VALUE = 2
+"""Selecting among this many series costs as much as reading one value."""
 
 
 class _PinnedRows(NamedTuple):
     """Rows of a measurement in one shard; its segments are pinned.
 
-    ``types``: of the fields to read. ``loose``: rows in any order, to be joined.
+    ``types``: of the fields to read. ``loose``: rows in any order, to be joined. ``values``: the backlog of the heads,
+    which only a small scan reads.
     """
 
     state: ShardState
@@ -45,6 +52,7 @@ class _PinnedRows(NamedTuple):
     sources: list[ScanSource]
     loose: list[Rows]
     tombstones: MeasurementTombstones
+    values: list[ValueTable]
 
 
 def scan_shards(states: Sequence[ShardState], request: ScanRequest) -> Iterator[Piece]:
@@ -54,10 +62,18 @@ def scan_shards(states: Sequence[ShardState], request: ScanRequest) -> Iterator[
     likewise without a shard that was removed. Raises OSError, and ShardUnavailable when either is found after the first
     pieces were given; of a single shard that was removed the rest is left out.
     """
+    may_be_small = IS_COMPILED and request.only_with_values
     while True:
         given = False
-        pinned = _pin(states, request)
+        pinned = _pin(states, request, with_backlog=may_be_small)
         try:
+            if may_be_small:
+                small = _small_pieces(pinned, request)
+                if small is None:
+                    may_be_small = False
+                    continue
+                yield from small
+                return
             piece_bytes = pinned[0].state.settings.piece_bytes if pinned else 0
             for pieces in with_first_pieces_together(_pieces(pinned, request), piece_bytes):
                 given = True
@@ -82,32 +98,17 @@ def scan_shards(states: Sequence[ShardState], request: ScanRequest) -> Iterator[
             _unpin(pinned)
 
 
-def settled_rows(states: Sequence[ShardState], measurement: str) -> SettledRows | None:
-    """The rows of a measurement in blocks that need no merging; None where a scan has to find out. Raises OSError."""
-    request = ScanRequest(measurement=measurement, predicate=EVERY_SERIES, min_ns=MIN_NS, max_ns=MAX_NS, fields=())
-    pinned = _pin(states, request)
-    # Nobody reads their files through these blocks when they are replaced: then they are found again.
-    _unpin(pinned)
-    loose = [rows for one in pinned for rows in one.loose]
-    if any(one.tombstones for one in pinned) or not pinned or sum(map(len, loose)) > _SMALL_ROWS:
-        return None
-    types = pinned[0].measurement.types
-    sources = [*_joined(loose, types), *(source for one in pinned for source in one.sources)]
-    if not all(source.block.unique and source.block.fields == types for source in sources):
-        return None
-    return SettledRows(measurement, pinned[0].measurement.series.entry, sources, dict(types))
-
-
-def _pin(states: Sequence[ShardState], request: ScanRequest) -> list[_PinnedRows]:
+def _pin(states: Sequence[ShardState], request: ScanRequest, *, with_backlog: bool) -> list[_PinnedRows]:
     pinned: list[_PinnedRows] = []
     loose_rows = 0
     try:
         for state in states:
-            found = _pin_shard(state, request, among_many=len(states) >= _MANY_SHARDS)
+            found = _pin_shard(state, request, among_many=len(states) >= _MANY_SHARDS, with_backlog=with_backlog)
             if found is not None:
                 pinned.append(found)
-                loose_rows += sum(map(len, found.loose))
-                query_memory.reserve(loose_rows * _LOOSE_ROW_BYTES)
+                if found.loose:
+                    loose_rows += sum(map(len, found.loose))
+                    query_memory.reserve(loose_rows * _LOOSE_ROW_BYTES)
     except BaseException:
         _unpin(pinned)
         raise
@@ -120,46 +121,37 @@ def _unpin(pinned: Sequence[_PinnedRows]) -> None:
             one.state.unpin(one.segments)
 
 
-def _pin_shard(state: ShardState, request: ScanRequest, *, among_many: bool) -> _PinnedRows | None:
+def _pin_shard(state: ShardState, request: ScanRequest, *, among_many: bool, with_backlog: bool) -> _PinnedRows | None:
     """Find the rows of a shard to read, and pin the segments; None when it has none."""
-    name, min_ns, max_ns = request.measurement, request.min_ns, request.max_ns
-    wanted = frozenset(request.fields) if request.only_with_values else None
-    state.load()
+    name = request.measurement
+    if not state.loaded:
+        check_may_read()
+        state.load()
     is_sorted = False
     while not state.dropped:
         tombstones = state.tombstones.of(name)
-        # Sorted blocks are kept for the next reader. Where there are many, to make each takes longer than to sort all.
-        join_small = among_many and not tombstones
-        shared, parts = state.read_shared(name, lambda rows: rows.rows_of(wanted))
+        shared, loose = _shared_rows(state, request) if state.shared else ((), [])
         with locked(state.lock):
             measurement = state.find(name)
             if measurement is None:
                 return None
             if state.shared_rows_of(name) is not shared or state.tombstones.of(name) != tombstones:
                 continue
-            numbered = all(segment.run_series is not None for segment in measurement.segments)
-            # Rows of other times need not be sorted for this scan.
-            tables = [one for one in state.head_tables(name) if one.min_ns <= max_ns and one.max_ns >= min_ns]
-            # Rows with thousands of different fields are never sorted: a query reads a few of these.
-            fields = len(measurement.types)
-            unsorted = [
-                table
-                for table in tables
-                if (join_small and table.rows <= _SMALL_ROWS) or is_sparse(table.rows, fields, table.values)
-            ]
-            loose = [rows for part in parts for rows in part]
-            loose += [rows for table in unsorted for rows in table.all_rows()]
-            tables = [table for table in tables if table not in unsorted]
+            numbered = not state.has_unnumbered_series(name)
+            # Sorted blocks are kept for the next reader. If there are many, sorting all rows together is quicker.
+            join_small = among_many and not tombstones
+            tables, values = _in_memory(state, measurement, request, loose, join_small, with_backlog)
             # Rows that came since the first sorting began were not acknowledged before the scan.
-            is_sorted = is_sorted or not any(table.has_new_rows for table in tables)
-            if numbered and is_sorted:
-                types = {key: measurement.types[key] for key in request.fields if key in measurement.types}
-                segments = list(measurement.segments)
+            unsorted = [] if is_sorted else [table for table in tables if table.has_new_rows]
+            if numbered and not unsorted:
+                known = measurement.types
+                types = {key: known[key] for key in request.fields if key in known}
                 sources = measurement.sources([block for table in tables for block in table.snapshot()])
-                if not (sources or loose) or (request.only_with_values and not types):
+                if not (sources or loose or values) or (not types and request.only_with_values):
                     return None
+                segments = list(measurement.segments)
                 state.pin(segments)
-                return _PinnedRows(state, measurement, types, segments, sources, loose, tombstones)
+                return _PinnedRows(state, measurement, types, segments, sources, loose, tombstones, values)
         if not numbered:
             check_may_read()
             state.number_series(name)
@@ -167,6 +159,60 @@ def _pin_shard(state: ShardState, request: ScanRequest, *, among_many: bool) -> 
             state.sort_new_rows(name, READER_ROWS)
             is_sorted = True
     return None
+
+
+def _shared_rows(state: ShardState, request: ScanRequest) -> tuple[tuple[SharedRows, ...], list[Rows]]:
+    wanted = frozenset(request.fields) if request.only_with_values else None
+    shared, parts = state.read_shared(request.measurement, lambda rows: rows.rows_of(wanted))
+    return shared, [rows for part in parts for rows in part]
+
+
+def _in_memory(
+    state: ShardState,
+    measurement: Measurement,
+    request: ScanRequest,
+    loose: list[Rows],
+    join_small: bool,
+    with_backlog: bool,
+) -> tuple[list[HeadTable], list[ValueTable]]:
+    """Return the head tables to read in sorted form, and the backlog. Other tables are added to ``loose``."""
+    name, min_ns, max_ns = request.measurement, request.min_ns, request.max_ns
+    tables: list[HeadTable] = []
+    values: list[ValueTable] = []
+    for head in state.heads():
+        if with_backlog and head.backlog(name, measurement.series) is not None:
+            values += head.uncopied(name)
+        for table in head.existing_tables(name) if with_backlog else head.tables(name, measurement.series):
+            if table.min_ns > max_ns or table.max_ns < min_ns:
+                continue
+            # Rows with thousands of different fields are never sorted, because a query reads only a few of them.
+            if (join_small and table.rows <= _SMALL_ROWS) or is_sparse(
+                table.rows, len(measurement.types), table.values
+            ):
+                loose += table.all_rows()
+            else:
+                tables.append(table)
+    return tables, values
+
+
+def _small_pieces(pinned: Sequence[_PinnedRows], request: ScanRequest) -> list[Piece] | None:
+    """Read the rows with the compiled kernel; return None if they need the general scan."""
+    if not pinned:
+        return []
+    first = pinned[0]
+    sources, loose, values, types = [], [], [], dict(first.types)
+    for one in pinned:
+        if one.types != types and any(types.setdefault(key, kind) is not kind for key, kind in one.types.items()):
+            return None
+        if one.tombstones:
+            return None
+        sources += one.sources
+        loose += one.loose
+        values += one.values
+    find = first.state.catalog.fields.find
+    fields = [find(request.measurement, key, kind) for key, kind in types.items()] if values else []
+    settings = first.state.settings
+    return ChosenSeries(first.measurement.index, request).scan_small(sources, types, settings, loose, values, fields)
 
 
 def _pieces(pinned: Sequence[_PinnedRows], request: ScanRequest) -> Iterator[Piece]:
@@ -203,21 +249,43 @@ class ChosenSeries:
     def __init__(self, index: SeriesIndex, request: ScanRequest) -> None:
         self._index = index
         self._request = request
+        check_may_scan(len(index) // _SERIES_PER_VALUE)
         self._numbers = index.select(request.predicate)
-        # After the blocks were found, so each of their series has a number below this.
-        self._wanted = WantedSeries(self._numbers, len(index))
         self._series = index.subset(request.measurement, self._numbers)
 
     def deletions(self, tombstones: MeasurementTombstones) -> tuple[DeletionMask, ...]:
         """Masks for the rows that tombstones hide."""
         return deletion_masks(tombstones, self._numbers, self._index.select, self._request.min_ns, self._request.max_ns)
 
+    def scan_small(
+        self,
+        sources: list[ScanSource],
+        types: dict[str, FieldType],
+        settings: StoreSettings,
+        loose: list[Rows],
+        values: list[ValueTable],
+        fields: list[int],
+    ) -> list[Piece] | None:
+        """Return the result of ``scan`` for rows that are not deleted; None if ``compiled_scan.read`` cannot."""
+        request, numbers = self._request, self._numbers
+        if not len(numbers):
+            return []
+        if not IS_COMPILED or not request.only_with_values or FieldType.STRING in types.values():
+            return None
+        max_values = min(_MAX_SMALL_VALUES, settings.piece_bytes // 8)
+        if len(numbers) * len(sources) > max_values:
+            return None
+        found = compiled_scan.read(request, types, numbers, sources, loose, values, fields, max_values)
+        return None if found is None else [Piece(self._series, *found)] if found else []
+
     def scan(self, sources: Sequence[ScanSource], types: Mapping[str, FieldType]) -> Iterator[Piece]:
         """Their rows in some blocks, in pieces; ``types``: of the fields to read."""
         request = self._request
         if len(self._numbers):
             reader = BlockReader(sources, types, request.min_ns, request.max_ns)
-            yield from Scan(self._series, self._wanted, reader, request.only_with_values, request.edge).pieces()
+            # The blocks were found earlier, so each of their series has a number below the size of the index.
+            wanted = WantedSeries(self._numbers, len(self._index))
+            yield from Scan(self._series, wanted, reader, request.only_with_values, request.edge).pieces()
 
 
 def _by_types(pinned: Sequence[_PinnedRows]) -> list[tuple[dict[str, FieldType], list[_PinnedRows]]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import msgspec
@@ -19,13 +20,12 @@ from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.reading import changed_types
 from dsdbd.storage.reading.joined_values import JoinedValues
 from dsdbd.storage.reading.measurement_cache import CachedMeasurement, MeasurementCache
-from dsdbd.storage.reading.settled_rows import SettledRows
-from dsdbd.storage.reading.shard_scan import ChosenSeries, scan_shards, settled_rows
+from dsdbd.storage.reading.shard_scan import ChosenSeries, scan_shards
 from dsdbd.storage.reading.value_cache import JoinedShards, ShardSpan
 from dsdbd.storage.scan.block_reader import ScanSource
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS, RunLookup
 
-_MANY_SHARDS = 4
+_MANY_SHARDS = 12
 """Fewer shards are read each time: then a measurement that changes often need not be joined again and again."""
 _SMALL_CELLS = 1 << 18
 _MANY_MEASUREMENTS = 16
@@ -133,7 +133,8 @@ class ShardSet:
         if together:
             one = summary_of_shared(measurement, self.spans[0].state.catalog, together)
             parts += [one] if one.fields else []
-        if len(parts) == 1 and not has_changed_types(parts[0].fields):
+        may_have_changed = self.spans[0].state.catalog.fields.has_typed_keys if self.spans else False
+        if len(parts) == 1 and not may_have_changed:
             return parts[0]
         fields: Mapping[str, FieldType] = {}
         tags: set[str] = set()
@@ -172,6 +173,14 @@ class ShardSet:
         numbers = numbers[numbers < len(live)]
         return index.subset(measurement, numbers[live[numbers]])
 
+    def max_series(self, measurement: str) -> int:
+        """Return an upper bound on the number of series of a measurement in each shard."""
+        self._load()
+        if any(span.state.has_unnumbered_series(measurement) for span in self.spans):
+            return sys.maxsize
+        known = self.spans[0].state.catalog.find(measurement)
+        return 0 if known is None else len(known)
+
     def series_of_many(self, measurements: Sequence[str]) -> tuple[list[SeriesSet], dict[str, ShardSet]]:
         """Series of small measurements, and for each measurement that has others the shards where they are."""
         tables, missing = self._join_all()
@@ -205,47 +214,6 @@ class ShardSet:
 
     # --- rows
 
-    def settled(self, measurement: str) -> SettledRows | None:
-        """The rows of a measurement without a need to merge any; None where a scan has to read them. Raises OSError."""
-        entry = self._known(measurement)
-        if entry is None:
-            return None
-        if len(self.spans) >= _MANY_SHARDS:
-            if entry.rows is None:
-                self._joined()
-                if not self._is_joining:
-                    self._cache_rows(entry, measurement)
-            return None if entry.rows is None else self._settle_block(entry, measurement)
-        # Read before the blocks are found: a change meanwhile makes the next caller find them again.
-        files = tuple([span.state.file_changes for span in self.spans])
-        if entry.settled is not None and entry.settled[0] == files:
-            return entry.settled[1]
-        found = settled_rows([span.state for span in self.spans], measurement)
-        assert self._cache is not None, "the entry is of a cache"
-        self._cache.keep_settled(entry, files, found)
-        return found
-
-    def kept_series(self, measurement: str) -> SettledRows | None:
-        """As ``settled``, if an earlier question has found the rows, and they are of one series and one field.
-
-        Then every shard with any of them has the same schema, so that questions about other times may use them.
-        """
-        entry = self._entry(measurement)
-        if (
-            entry is None
-            or entry.rows is None
-            or len(entry.rows.lookup.runs.series) > 1
-            or len(entry.rows.block.fields) > 1
-        ):
-            return None
-        return self._settle_block(entry, measurement)
-
-    def _settle_block(self, entry: CachedMeasurement, measurement: str) -> SettledRows | None:
-        if entry.settled is None and entry.rows is not None:
-            known = self.spans[0].state.catalog.entry(measurement)
-            entry.settled = (), SettledRows(measurement, known, [entry.rows], entry.rows.block.fields)
-        return None if entry.settled is None else entry.settled[1]
-
     def scan(self, request: ScanRequest) -> Iterator[Piece]:
         """Rows in pieces, each series and time once; as ``shard_scan.scan_shards``."""
         within = self.between(request.min_ns, request.max_ns)
@@ -258,12 +226,19 @@ class ShardSet:
         else:
             yield from within._scan(request)
 
+    def _load(self) -> None:
+        for span in self.spans:
+            if not span.state.loaded:
+                check_may_read()
+                span.state.load()
+
     def _has_changed_types(self, measurement: str) -> bool:
         """Whether a field may have values of several types; a summary takes longer than this."""
-        for span in self.spans:
-            span.state.load()
+        self._load()
         fields = self.spans[0].state.catalog.fields
-        return has_changed_types(fields.field(number).key for number in fields.of(measurement))
+        return fields.has_typed_keys and has_changed_types(
+            fields.field(number).key for number in fields.of(measurement)
+        )
 
     def _scan(self, request: ScanRequest) -> Iterator[Piece]:
         entry = self._entry(request.measurement)
@@ -277,7 +252,9 @@ class ShardSet:
             if entry.rows is not None and known is not None:
                 types = {key: kind for key, kind in entry.rows.block.fields.items() if key in request.fields}
                 if types or not request.only_with_values:
-                    yield from ChosenSeries(known.index, request).scan([entry.rows], types)
+                    chosen = ChosenSeries(known.index, request)
+                    small = chosen.scan_small([entry.rows], types, self.spans[0].state.settings, [], [], [])
+                    yield from chosen.scan([entry.rows], types) if small is None else small
                 return
         if request.edge is not None and request.edge.newest and len(self.spans) >= _MANY_SHARDS:
             yield from self._scan_newest(request, request.edge.count)
@@ -334,10 +311,7 @@ class ShardSet:
 
     def _entry(self, measurement: str) -> CachedMeasurement | None:
         """The cached state of a measurement; None where reading the shards is as quick."""
-        return None if len(self.spans) < _MANY_SHARDS else self._known(measurement)
-
-    def _known(self, measurement: str) -> CachedMeasurement | None:
-        if self._cache is None:
+        if self._cache is None or len(self.spans) < _MANY_SHARDS:
             return None
         known = self.spans[0].state.catalog.find(measurement)
         return None if known is None else self._cache.entry(measurement, self._ids, known.rows_changed)

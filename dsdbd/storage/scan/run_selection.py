@@ -35,20 +35,20 @@ class RunLookup:
 
     def find(self, numbers: Int64s) -> Int64s:
         """The run of each series, -1 where the block has none."""
-        series, order = self._by_number()
+        series, order = self.by_number()
         at = np.minimum(series.searchsorted(numbers), len(series) - 1)
         found: Int64s = np.where(series[at] == numbers, at if order is None else order[at], -1)
         return found
 
     def find_one(self, number: int) -> int:
         """As ``find`` for one series."""
-        series, order = self._by_number()
+        series, order = self.by_number()
         at = int(series.searchsorted(number))
         if at >= len(series) or int(series[at]) != number:
             return -1
         return at if order is None else int(order[at])
 
-    def _by_number(self) -> tuple[Int64s, Int64s | None]:
+    def by_number(self) -> tuple[Int64s, Int64s | None]:
         """Series numbers, ascending, and the run of each; None where the runs are in that order."""
         if self._ascending:
             return self.runs.series, None

@@ -83,14 +83,6 @@ class ColumnReader:
             stop = self.bounds[first + 1 + high]
         return start, max(stop, start + 1)
 
-    def cached_rows(self, name: str, start: int, stop: int) -> Column | None:
-        """Neighbouring rows of a column; None where they are not in one array in the cache."""
-        part = self._cache.find(self._id, name, bisect.bisect_right(self.bounds, start) - 1)
-        if part is None or stop > self.bounds[part.stop]:
-            return None
-        base = self.bounds[part.first]
-        return slice_column(part.column, start - base, stop - base)
-
     def cached(self, name: str, groups: list[int]) -> list[CachedColumn]:
         """A column of some row groups, ascending; decodes what the cache is missing."""
         found = self._cache.get(self._id, name, groups)

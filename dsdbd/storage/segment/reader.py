@@ -8,6 +8,7 @@ from __future__ import annotations
 import errno
 import re
 import zlib
+from bisect import bisect_right
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Protocol, TypeVar
@@ -20,8 +21,8 @@ from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.scan import TagColumn
 from dsdbd.storage.bad_sectors import is_unreadable
-from dsdbd.storage.blocks.block import Runs
-from dsdbd.storage.blocks.row_ranges import coalesce, cut_times
+from dsdbd.storage.blocks.block import DamagedBlock, Decoded, Runs
+from dsdbd.storage.blocks.row_ranges import coalesce
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.segment.column_cache import ColumnCache, next_file_id
@@ -268,19 +269,24 @@ class Segment:
         values: Int64s = self._rows_of(TIME, starts, stops).values
         return values
 
-    def times_within(self, start: int, stop: int, min_ns: int, max_ns: int) -> tuple[int, Int64s]:
-        """Of neighbouring rows of one series those within inclusive times: the first one, and their times.
+    def narrow(self, start: int, stop: int, min_ns: int, max_ns: int) -> tuple[int, int]:
+        """Cut the row range of one series to the row groups that may have rows within inclusive times."""
+        return self._columns.narrow(start, stop, min_ns, max_ns)
 
-        Only the row groups with such times are decoded. Raises CorruptData, OSError.
-        """
-        start, stop = self._columns.narrow(start, stop, min_ns, max_ns)
-        return cut_times(self.rows_of(None, start, stop).values, start, min_ns, max_ns)
-
-    def rows_of(self, field: str | None, start: int, stop: int) -> Column:
-        """Values of a field (None: times) in neighbouring rows. Raises CorruptData, OSError."""
+    def decoded(self, field: str | None, row: int) -> Decoded | None:
+        """Return the array of a field, or of the timestamps for None, that includes a row; None if it is not cached."""
+        bounds = self._columns.bounds
         name = TIME if field is None else self._field_columns[field]
-        found = self._columns.cached_rows(name, start, stop)
-        return self._rows_of(name, np.array([start]), np.array([stop])) if found is None else found
+        part = self._cache.find(self._id, name, bisect_right(bounds, row) - 1)
+        return None if part is None else (bounds[part.first], part.column.values, part.column.valid)
+
+    def decode(self, start: int, stop: int, fields: Sequence[str]) -> None:
+        """Add the timestamps and fields of a row range to the cache. Raises DamagedBlock, OSError."""
+        check_may_read()
+        try:
+            self.prepare(np.array([start]), np.array([stop]), fields)
+        except CorruptData as error:
+            raise DamagedBlock(error.message, self) from error
 
     def versions(self, starts: Int64s, stops: Int64s) -> Int64s:
         """Row versions, int64. Raises CorruptData, OSError."""

@@ -25,6 +25,7 @@ from dsdbd.storage.segment.shared_segment import SharedSegment
 from dsdbd.storage.shard.schema_changes import SchemaChanges
 from dsdbd.storage.shard.state import ShardState
 
+_Part = HeadTable | Segment | SharedRows | Extent
 _UNKNOWN = MeasurementSummary({}, frozenset(), ())
 _ids = itertools.count(1)
 
@@ -86,8 +87,11 @@ class ShardSchema:
             measurement = state.find(name)
             if measurement is None:
                 return _UNKNOWN
-            parts: list[HeadTable | Segment | SharedRows] = [*state.head_tables(name), *measurement.segments]
-            parts += state.shared_rows_of(name)
+            parts: list[_Part] = [*measurement.segments, *state.shared_rows_of(name)]
+            for head in state.heads():
+                if (backlog := head.backlog(name, measurement.series)) is not None:
+                    parts.append(backlog)
+                parts += head.existing_tables(name)
             if not measurement.deleted_from:
                 return MeasurementSummary(measurement.types, measurement.series.tags, _extents(parts))
         check_may_wait()
@@ -102,6 +106,8 @@ class ShardSchema:
         if not state.loaded:
             check_may_read()
             state.load()
+        if name in state.made:
+            return None
         with locked(state.lock):
             is_elsewhere = name in state.made or state.heads() or state.tombstones.of(name)
             return None if is_elsewhere else state.shared
@@ -192,7 +198,7 @@ class ShardSchema:
         return content
 
 
-def _extents(parts: Sequence[HeadTable | Segment | SharedRows]) -> tuple[Extent, ...]:
+def _extents(parts: Sequence[_Part]) -> tuple[Extent, ...]:
     if not parts:
         return ()
     rows, low, high = parts[0].rows, parts[0].min_ns, parts[0].max_ns

@@ -301,7 +301,8 @@ class ShardState:
             return None
         found = self.measurement(name)
         self.shared_rows_of(name)
-        self.head_tables(name)
+        for head in self.heads():
+            head.backlog(name, found.series)
         return found
 
     def names(self) -> list[str]:

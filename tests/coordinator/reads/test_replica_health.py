@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dsdbd.coordinator.reads.replica_health import first_by_rank
+from dsdbd.coordinator.reads.replica_health import best_by_rank, fewest_owners
 
 OWNERS = st.lists(st.integers(1, 9), min_size=1, max_size=6, unique=True)
 SOME = st.sets(st.integers(1, 9))
 
 
-@given(OWNERS, st.integers(0, 100), st.lists(st.integers(0, 3), min_size=10, max_size=10), SOME, SOME)
-def test_the_first_owner_is_up_clean_and_near(
-    owners: list[int], shard_id: int, distances: list[int], dirty: set[int], down: set[int]
+@given(OWNERS, st.lists(st.integers(0, 3), min_size=10, max_size=10), SOME, SOME)
+def test_the_best_owners_are_up_clean_and_near(
+    owners: list[int], distances: list[int], dirty: set[int], down: set[int]
 ) -> None:
-    best = first_by_rank(
+    best = best_by_rank(
         owners,
-        shard_id,
         distance=distances.__getitem__,
         is_clean=lambda owner: owner not in dirty,
         is_unavailable=lambda owner: owner in down,
@@ -25,19 +25,23 @@ def test_the_first_owner_is_up_clean_and_near(
     up = [owner for owner in owners if owner not in down]
     clean = [owner for owner in up if owner not in dirty]
     wanted = clean or up or owners
-    assert best in wanted
-    assert distances[best] == min(distances[owner] for owner in wanted)
+    nearest = min(distances[owner] for owner in wanted)
+    assert list(best) == [owner for owner in wanted if distances[owner] == nearest]
 
 
 def test_reads_are_spread_over_equal_owners() -> None:
-    chosen = {
-        first_by_rank(
-            [1, 2, 3],
-            shard_id,
-            distance=lambda _: 2,
-            is_clean=lambda _: True,
-            is_unavailable=lambda owner: owner == 2,
-        )
-        for shard_id in range(10)
-    }
-    assert chosen == {1, 3}
+    assert {fewest_owners([(shard_id, [1, 3])])[0] for shard_id in range(10)} == {1, 3}
+
+
+@given(st.lists(OWNERS, max_size=12))
+def test_each_shard_gets_one_of_its_candidates(candidates: list[list[int]]) -> None:
+    chosen = fewest_owners(list(enumerate(candidates)))
+    assert all(owner in owners for owner, owners in zip(chosen, candidates, strict=True))
+
+
+@pytest.mark.parametrize("nodes", [3, 4, 5])
+def test_a_ring_of_two_replicas_is_covered_by_half_of_its_nodes(nodes: int) -> None:
+    for first_id in range(nodes):
+        ring = [[node, (node + 1) % nodes] for node in range(nodes)]
+        shards = [(first_id + at, [0] if 0 in owners else owners) for at, owners in enumerate(ring)]
+        assert len(set(fewest_owners(shards))) == (nodes + 1) // 2

@@ -34,7 +34,7 @@ from tests.storage.storage_model import (
 )
 
 WIDTH = 100
-SHARDS = 7
+SHARDS = 14
 NAMES = ["m", "n", "o"]
 
 
@@ -159,21 +159,6 @@ def test_a_dropped_shard_is_read_no_more(store: Store) -> None:
     hosts = {one.tag("host") for one in everything(store).series("m", EVERY_SERIES).parsed()}
     assert hosts == {f"h{shard_id}" for shard_id in range(2, SHARDS + 1)}
     assert len(scan(everything(store))) == SHARDS - 1
-
-
-def test_the_rows_of_one_series_are_kept_for_questions_about_other_times(store: Store) -> None:
-    for shard_id in range(1, SHARDS + 1):
-        put(store, shard_id, [("a", shard_id * WIDTH, {"f": 1.0})], key_of(shard_id))
-    assert everything(store).kept_series("m") is None, "nobody has read them"
-    rows = everything(store).settled("m")
-    assert rows is not None
-    assert everything(store).kept_series("m") is rows
-    (run,) = rows.read(rows.select(EVERY_SERIES), 2 * WIDTH, 3 * WIDTH, ["f"]) or ()
-    assert run.time_ns.tolist() == [2 * WIDTH, 3 * WIDTH]
-    put(store, 9, [("b", WIDTH + 1, {"f": 1.0})], key_of(1))
-    assert everything(store).kept_series("m") is None, "there is another row"
-    assert everything(store).settled("m") is not None
-    assert everything(store).kept_series("m") is None, "a shard may have only one of the two series"
 
 
 def test_a_field_may_have_another_type_in_each_shard(store: Store) -> None:

@@ -12,8 +12,9 @@ import re2
 import structlog
 
 from dsdbd import query
-from dsdbd.coordinator.reads.local.shards import shard_sets
-from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS
+from dsdbd.cluster.rpc.message_codec import decode_request, encode
+from dsdbd.coordinator.reads.local.shards import FoundShards, shard_sets
+from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, SchemaAndResult, SchemaAndSelect
 from dsdbd.errors import RequestError, ShardUnavailable
 from dsdbd.influxql import parse
 from dsdbd.meta.state import lookups
@@ -35,67 +36,75 @@ log = structlog.get_logger("query")
 
 
 class LocalExecutor:
-    """Reads the shards of one node. What is not a coroutine runs in a worker thread."""
+    """Reads the shards of one node. ``schema``, ``run`` and ``stream`` may block."""
 
     def __init__(self, node: LocalNode, storage: LocalStore) -> None:
         self._node = node
         self._storage = storage
 
-    def schema(self, request: ReadRequest, places: Sequence[ShardPlace]) -> dict[str, MeasurementSchema]:
-        """Fields and tags of the measurements that a request names. Raises NotOwner, ShardUnavailable."""
-        with self._complete_or_refused(places):
-            return query.shard_schema(self._readers(places), _measurement_filters(request))
+    def shards(self, places: Sequence[ShardPlace]) -> FoundShards:
+        """Return the readers of some shards. Raises ShardUnavailable while the storage opens."""
+        store = self._storage.opened
+        if store is None:
+            raise ShardUnavailable(self._storage.refusal)
+        return FoundShards(tuple(places), shard_sets(store, places))
+
+    def schema(self, request: ReadRequest, shards: FoundShards) -> dict[str, MeasurementSchema]:
+        """Return the fields and tags of the requested measurements. Raises NotOwner, ShardUnavailable."""
+        with self._complete_or_refused(shards.places):
+            return query.shard_schema(shards.sets, _measurement_filters(request))
 
     def run(
-        self,
-        request: ReadRequest,
-        places: tuple[ShardPlace, ...],
-        cancelled: Cancellation,
-        plan: SelectPlan | None = None,
+        self, request: ReadRequest, shards: FoundShards, cancelled: Cancellation, plan: SelectPlan | None = None
     ) -> OwnerAnswer:
-        """The answer to a read request, encoded except for a select or its groups.
+        """Return the response to a read request, which is empty if it has more rows than the request allows.
 
-        ``plan``: that of a select or its groups, where it need not be decoded. An empty answer: a select has more rows
-        than the request allows. Raises NotOwner, ShardUnavailable, RequestError, QueryCancelled.
+        ``plan``: the plan of the request, if it is already decoded. Raises NotOwner, ShardUnavailable, RequestError and
+        QueryCancelled.
         """
-        with self._complete_or_refused(places):
-            return self._read(request, self._readers(places), cancelled, plan)
+        with self._complete_or_refused(shards.places):
+            return self._read(request, shards.sets, cancelled, plan)
 
     def stream(self, plan: SelectPlan, places: Sequence[ShardPlace], cancelled: Cancellation) -> Iterator[Any]:
         """The rows of a plan with one source as record batches, while they are used. Raises as ``run`` does."""
         with self._complete_or_refused(places):
             source = (plan.sources[0].database, plan.sources[0].policy)
-            readers = self._with_limits(plan, source, self._readers(places), cancelled)
+            readers = self._with_limits(plan, source, self.shards(places).sets, cancelled)
             yield from query.scan_batches(plan, source, readers, cancelled)
 
     def _read(
-        self,
-        request: ReadRequest,
-        readers: Sequence[ShardSet],
-        cancelled: Cancellation,
-        plan: SelectPlan | None,
+        self, request: ReadRequest, readers: Sequence[ShardSet], cancelled: Cancellation, plan: SelectPlan | None
     ) -> OwnerAnswer:
         if request.kind == "schema":
             schema = query.shard_schema(readers, _measurement_filters(request))
             return query.encode_schema(schema, with_mixed_fields=request.argument == WITH_MIXED_FIELDS)
+        if request.kind == "query":
+            argument, plan = decode_request(request.argument, SchemaAndSelect), plan or requested_plan(request)
+            schema = query.shard_schema(_between(readers, argument.min_ns, argument.max_ns), request.names)
+            result = self._run_plan(request, plan, _between(readers, *query.read_range(plan)), cancelled)
+            return query.SchemaAndPartial(schema, result if isinstance(result, query.PartialResult) else None)
         if request.kind in ("select", "groups", "rows", "aggregates"):
-            plan = query.decode_plan(request.argument) if plan is None else plan
-            source = (request.database, request.policy)
-            limited = self._with_limits(plan, source, readers, cancelled)
-            if request.kind == "groups":
-                return query.run_groups(plan, source, limited, cancelled)
-            try:
-                if request.kind == "rows":
-                    return query.read_batches(plan, source, limited, cancelled, request.most_rows)
-                run = query.run_aggregates if request.kind == "aggregates" else query.run_partial
-                return run(plan, source, limited, cancelled, request.most_rows)
-            except query.TooManyRows:
-                return b""
+            return self._run_plan(request, plan or requested_plan(request), readers, cancelled)
         if request.kind == "show":
             statement = cast("ast_show.SchemaStatement", parse(request.argument.decode())[0])
             catalogs = [CatalogReader(reader, self._storage.require().live_catalogs) for reader in readers]
             return query.show_partial(statement, catalogs, request.now_ns, cancelled).encode()
         raise RequestError(f"unknown kind of read request {request.kind!r}; run equal versions on all nodes")
+
+    def _run_plan(
+        self, request: ReadRequest, plan: SelectPlan, readers: Sequence[ShardSet], cancelled: Cancellation
+    ) -> OwnerAnswer:
+        source = (request.database, request.policy)
+        limited = self._with_limits(plan, source, readers, cancelled)
+        if request.kind == "groups":
+            return query.run_groups(plan, source, limited, cancelled)
+        try:
+            if request.kind == "rows":
+                return query.read_batches(plan, source, limited, cancelled, request.most_rows)
+            run = query.run_aggregates if request.kind == "aggregates" else query.run_partial
+            return run(plan, source, limited, cancelled, request.most_rows)
+        except query.TooManyRows:
+            return b""
 
     def _with_limits(
         self, plan: SelectPlan, source: tuple[str, str], readers: Sequence[ShardSet], cancelled: Cancellation
@@ -103,18 +112,13 @@ class LocalExecutor:
         """The shards with the limits of the settings for a SELECT. Raises RequestError for too many series."""
         settings = self._node.config.cluster
         if settings.max_select_series:
-            each = [ShardSet([span]) for reader in readers for span in reader.spans]
-            check_series(plan, source, each, settings.max_select_series)
+            most = settings.max_select_series
+            names = [one.name for part in plan.sources for one in part.measurements]
+            large = [reader for reader in readers if any(reader.max_series(name) > most for name in names)]
+            check_series(plan, source, [ShardSet([span]) for reader in large for span in reader.spans], most)
         if not settings.max_select_point:
             return readers
         return [CountingReader(reader, cancelled.points, settings.max_select_point) for reader in readers]
-
-    def _readers(self, places: Iterable[ShardPlace]) -> list[ShardSet]:
-        """The shards of this node that hold any points; raises ShardUnavailable while the storage opens."""
-        store = self._storage.opened
-        if store is None:
-            raise ShardUnavailable(self._storage.refusal)
-        return shard_sets(store, places)
 
     @contextlib.contextmanager
     def _complete_or_refused(self, places: Sequence[ShardPlace]) -> Iterator[None]:
@@ -150,3 +154,25 @@ class LocalExecutor:
 
 def _measurement_filters(request: ReadRequest) -> list[Any]:
     return [*request.names, *(re2.compile(pattern) for pattern in request.patterns)]
+
+
+def _between(readers: Iterable[ShardSet], min_ns: int, max_ns: int) -> list[ShardSet]:
+    return [within for reader in readers if (within := reader.between(min_ns, max_ns)) is not None]
+
+
+def requested_plan(request: ReadRequest) -> SelectPlan:
+    """Decode the plan of a request. Raises CorruptData, RequestError."""
+    is_combined = request.kind == "query"
+    return query.decode_plan(
+        decode_request(request.argument, SchemaAndSelect).plan if is_combined else request.argument
+    )
+
+
+def encode_answer(answer: query.PartialResult | query.RowBatches | query.SchemaAndPartial) -> bytes:
+    """Encode the result of ``LocalExecutor.run`` for another node."""
+    if isinstance(answer, query.RowBatches):
+        return query.encode_batches(answer)
+    if isinstance(answer, query.PartialResult):
+        return query.encode_partial(answer)
+    partial = b"" if answer.partial is None else query.encode_partial(answer.partial, compact=True)
+    return encode(SchemaAndResult(query.encode_schema(answer.schema), partial))

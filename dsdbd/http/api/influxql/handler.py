@@ -29,7 +29,7 @@ from dsdbd.http.server.responses import header_text, no_content, request_id
 from dsdbd.http.server.streaming import STREAMING
 from dsdbd.influxql import parse
 from dsdbd.limits import MAX_ASYNC_QUERIES, MAX_MSGPACK_BYTES_HELD
-from dsdbd.query import AnswerPart, QueryCancelled
+from dsdbd.query import QueryCancelled
 from dsdbd.system.memory_budget import Share
 from dsdbd.text.redaction import redact
 
@@ -42,15 +42,12 @@ if TYPE_CHECKING:
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.services import Services
     from dsdbd.http.auth.authorizer import Authorizer
-    from dsdbd.query import SeriesBlock
 
 _params_decoder = json_decoder(dict[str, object] | None)
 log = structlog.get_logger("query")
 _INLINE_CHARS = 2000
 """Statements up to this length are parsed on the event loop, in a millisecond or two."""
 _BARRIER_TIMEOUT_S = 5.0
-_READ_OPTIONS = frozenset(("async", "consistency", "params", "partial"))
-"""Parameters of a request with which no prepared plan can be used."""
 
 
 class QueryHandler:
@@ -77,11 +74,6 @@ class QueryHandler:
         text = form.get("q", "").strip()
         if not text:
             raise RequestError('missing required parameter "q"')
-        # PreparedQueries keeps the texts that it is asked for; those of other statements may contain passwords.
-        if text[:6].upper() == "SELECT" and _READ_OPTIONS.isdisjoint(form):
-            answer = await self._answer_prepared(request, form, text, user)
-            if answer is not None:
-                return answer
         params = _bound_params(form.get("params", ""))
         if len(text) <= _INLINE_CHARS:
             statements = parse(text, params)
@@ -110,20 +102,6 @@ class QueryHandler:
         if form.get("async") == "true":
             return self._start(request, running, results, text)
         return await self._answer(request, form, running, results, context.cancelled, len(statements))
-
-    async def _answer_prepared(
-        self, request: web.Request, form: dict[str, str], text: str, user: str | None
-    ) -> web.StreamResponse | None:
-        """Answer a small SELECT from a prepared plan, without parsing it; None where it has to be executed."""
-        database, clock, cancelled = form.get("db", ""), self._node.clock, Cancellation()
-        started_s = clock.monotonic_s()
-        may_read = functools.partial(self._auth.may_read, user)
-        series = self._reader.prepared.answer(text, database, form.get("rp", ""), clock.now_ns(), may_read)
-        if series is None:
-            return None
-        self._log(request, form, text, user)
-        running = self._tracked(request, None, text, database, cancelled, started_s=started_s)
-        return await self._answer(request, form, running, _single_result(series), cancelled, 1)
 
     def _log(self, request: web.Request, form: dict[str, str], text: str, user: str | None) -> None:
         if self._node.config.data.query_log_enabled:
@@ -179,12 +157,6 @@ class QueryHandler:
         self._async_tasks.add(task)
         task.add_done_callback(self._async_tasks.discard)
         return no_content(request)
-
-
-async def _single_result(series: list[SeriesBlock]) -> AsyncGenerator[ResultEvent, None]:
-    yield ResultBegin(0)
-    yield AnswerPart(series)
-    yield ResultEnd(0)
 
 
 async def _refusal(error: QueryCancelled) -> AsyncGenerator[ResultEvent, None]:

@@ -14,7 +14,7 @@ from dsdbd.http.auth.browser_requests import changes
 from dsdbd.http.server.audit_log import log_operation
 from dsdbd.http.server.responses import USER_NAME
 from dsdbd.http.server.streaming import STREAMING
-from dsdbd.influxql import ast, ast_show, parse
+from dsdbd.influxql import ast, ast_show
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.influxql.privileges import referenced_databases
 from dsdbd.limits import MAX_LOGGED_HEADER_CHARS, MAX_SHOWN_QUERY_CHARS
@@ -61,21 +61,18 @@ def tracked(
     node: LocalNode,
     queries: RunningQueries,
     request: web.Request,
-    statements: tuple[ast.Statement, ...] | None,
+    statements: tuple[ast.Statement, ...],
     text: str,
     database: str,
     cancelled: Cancellation,
-    *,
-    started_s: float | None = None,
 ) -> Iterator[None]:
     """Within the block the request is a running query, which KILL QUERY and ``[cluster] query-timeout`` can end.
 
     Both cancel its work at once, and break off the connection if the client does not read the rest of the answer soon.
-    ``statements`` is None for a SELECT that was not parsed; ``started_s`` says when the work began, if that was
-    earlier. Raises QueryCancelled when ``[cluster] max-concurrent-queries`` run already.
+    Raises QueryCancelled if ``[cluster] max-concurrent-queries`` are running, and Overloaded at the fixed limit.
     """
     loop = asyncio.get_running_loop()
-    unlimited = statements is not None and all(isinstance(statement, _UNLIMITED) for statement in statements)
+    unlimited = all(isinstance(statement, _UNLIMITED) for statement in statements)
     timers: list[asyncio.TimerHandle] = []
 
     def break_off() -> None:
@@ -89,12 +86,13 @@ def tracked(
     running = queries.begin(
         lambda: _text_of(statements, text),
         database,
-        node.clock.monotonic_s() if started_s is None else started_s,
+        node.clock.monotonic_s(),
         stop,
-        most=0 if unlimited else node.config.cluster.max_concurrent_queries,
+        most=node.config.cluster.max_concurrent_queries,
+        is_limited=not unlimited,
         user=request.get(USER_NAME, ""),
         address=request.remote or "",
-        databases=lambda: referenced_databases(parse(text) if statements is None else statements, database),
+        databases=lambda: referenced_databases(statements, database),
     )
     try:
         with watched(node, queries, running, cancelled):
@@ -104,8 +102,8 @@ def tracked(
             timer.cancel()
 
 
-def _text_of(statements: tuple[ast.Statement, ...] | None, text: str) -> str:
+def _text_of(statements: tuple[ast.Statement, ...], text: str) -> str:
     """The statements in normal form, one a line; the first characters of a long text as it was sent. No passwords."""
     if len(text) <= MAX_SHOWN_QUERY_CHARS:
-        return ";\n".join(to_text(statement) for statement in (parse(text) if statements is None else statements))
+        return ";\n".join(to_text(statement) for statement in (statements))
     return redact(text[:MAX_SHOWN_QUERY_CHARS]) + "…"

@@ -1,4 +1,4 @@
-"""A prepared plan returns what a new plan returns, while the clock, the literals and the measurement change."""
+"""Cached statements and plans on the event loop return what a new plan returns in a thread."""
 
 from __future__ import annotations
 
@@ -11,10 +11,14 @@ from typing import TYPE_CHECKING
 import pytest
 from msgspec.structs import replace
 
+from dsdbd.coordinator.reads import query_threads
 from dsdbd.coordinator.reads.cancellation import Cancellation
+from dsdbd.errors import RequestError
 from dsdbd.influxql import ast, parse
+from dsdbd.influxql.parser.statements import parse as parse_anew
 from dsdbd.meta.state import Database, RetentionPolicy, Shard, ShardGroup
 from dsdbd.query import StatementResult, encode_results_json, qualify_sources
+from dsdbd.query.plan import planner
 from dsdbd.storage import ShardKey
 from tests.helpers.lone_node import lone_node, services_of, state_of
 from tests.storage.storage_model import make_batch, open_store
@@ -32,7 +36,7 @@ START_NS = 20_000 * DAY_NS
 DAYS = 6
 """Each day is a shard group."""
 
-PREPARED = (
+STATEMENTS = (
     'SELECT sum(f) FROM "{m}" WHERE time > now() - 5h GROUP BY time(1h)',
     'SELECT sum(f) FROM "{m}" WHERE time > now() - 5h GROUP BY time(1h, 7m), host fill(0)',
     "SELECT count(f) FROM \"{m}\" WHERE host = '{host}' AND time >= today() - 1d AND time < today()",
@@ -42,8 +46,8 @@ PREPARED = (
     'SELECT * FROM "{m}" WHERE time > now() - 2h LIMIT 3',
     'SELECT difference(sum(f)) FROM "{m}" WHERE time >= today() GROUP BY time(2h) fill(0)',
     "SELECT f FROM \"{m}\" WHERE host = '{host}' OR host = 'c' AND time > now() - 4h",
-)
-OTHERS = (
+    'SELECT mean(f), last(f) FROM "{m}" WHERE host =~ /^({host}|c)$/ AND time >= {low} AND time <= {high} GROUP BY *',
+    'SELECT first(*) FROM "{m}" WHERE host !~ /^{host}$/ AND time >= {low} GROUP BY time(3h) fill(1.0) LIMIT 5',
     'SELECT sum(f) FROM "{m}" WHERE time > now() - 5h GROUP BY time(1h, now())',
     'SELECT sum(f) FROM "{m}" WHERE time > now() - 5h GROUP BY host, time(1h, (now()))',
     'SELECT count(f) FROM "{m}" WHERE now() - today() > 12h',
@@ -73,7 +77,7 @@ MEASUREMENTS = ("dense", "growing", "strings", "gaps")
 
 
 @contextlib.asynccontextmanager
-async def filled_reader(directory: Path) -> AsyncIterator[SelectExecutor]:
+async def filled_reader(directory: Path, **limits: int) -> AsyncIterator[SelectExecutor]:
     policies = {}
     for policy, first_id in (("p", 1), ("q", 1 + DAYS)):
         starts = {first_id + day: START_NS + day * DAY_NS for day in range(DAYS)}
@@ -81,6 +85,7 @@ async def filled_reader(directory: Path) -> AsyncIterator[SelectExecutor]:
         policies[policy] = RetentionPolicy(policy, 0, DAY_NS, 1, groups)
     node = lone_node(directory, replace(state_of(), databases={"d": Database("d", "p", policies)}))
     node.config = replace(node.config, anti_entropy=replace(node.config.anti_entropy, enabled=False))
+    node.config = replace(node.config, cluster=replace(node.config.cluster, **limits))
     store = open_store(directory)
     try:
         for policy in policies.values():
@@ -99,50 +104,71 @@ def encoded(series: Iterable[SeriesRows | SeriesBlock]) -> bytes:
     return b"".join(encode_results_json([StatementResult(0, list(series))], epoch="ns"))
 
 
-async def compare(reads: SelectExecutor, text: str, policy: str, now_ns: int) -> bool:
-    """Assert that both paths agree; return whether a prepared plan was used."""
-    (select,) = parse(text)
+async def result_of(reads: SelectExecutor, select: ast.Statement, policy: str, now_ns: int) -> bytes | str:
     assert isinstance(select, ast.Select)
-    parts = await reads.select(qualify_sources(select, "d", lambda _: policy or "p"), now_ns, Cancellation())
-    planned = encoded([series async for part in parts for series in part.series])
-    prepared = reads.prepared.answer(text, "d", policy, now_ns, lambda _: True)
-    assert prepared is None or encoded(prepared) == planned, f"{text} in {policy!r} at {now_ns}"
-    return prepared is not None
+    try:
+        parts = await reads.select(qualify_sources(select, "d", lambda _: policy), now_ns, Cancellation())
+        return encoded([series async for part in parts for series in part.series])
+    except RequestError as error:
+        return error.message
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-def test_prepared_plans_follow_the_request(tmp_path: Path, seed: int) -> None:
-    async def run() -> Counter[str]:
-        rng, now_ns, used = random.Random(seed), START_NS, Counter[str]()
+def test_cached_plans_follow_the_request(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
+    counts, expand_fields = Counter[str](), planner.expand_fields
+
+    def counted(*arguments):
+        counts["planned"] += 1
+        return expand_fields(*arguments)
+
+    async def compare(reads: SelectExecutor, text: str, policy: str, now_ns: int) -> None:
+        with monkeypatch.context() as patch:
+            patch.setattr(planner, "expand_fields", counted)
+            cached = await result_of(reads, parse(text)[0], policy, now_ns)
+        with monkeypatch.context() as patch:
+            patch.setattr(planner, "_select_list_key", lambda *_: None)
+            patch.setattr(query_threads, "SMALL_QUERY_VALUES", -1)
+            assert cached == await result_of(reads, parse_anew(text)[0], policy, now_ns), f"{text} at {now_ns}"
+        counts["compared"] += 1
+
+    async def run() -> None:
+        rng, now_ns = random.Random(seed), START_NS
         async with filled_reader(tmp_path) as reads:
-            while (now_ns := now_ns + rng.randrange(3 * HOUR_NS)) < START_NS + DAYS * DAY_NS:
-                for template in (*PREPARED, *OTHERS):
+            while (now_ns := now_ns + rng.randrange(6 * HOUR_NS)) < START_NS + DAYS * DAY_NS:
+                for template in STATEMENTS:
                     low = START_NS + rng.randrange(DAYS * DAY_NS)
                     text = template.format(
                         m=rng.choice(MEASUREMENTS), host=rng.choice("abc"), low=low, high=low + rng.randrange(DAY_NS)
                     )
-                    used[template] += await compare(reads, text, rng.choice(("", "", "", "q")), now_ns)
-        return used
+                    await compare(reads, text, rng.choice("pppq"), now_ns)
 
-    used = asyncio.run(run())
-    assert [template for template in PREPARED if not used[template]] == []
+    asyncio.run(run())
+    assert counts["planned"] < counts["compared"] / 2
 
 
-def test_a_time_range_without_points_does_not_choose_the_plan_for_other_ranges(tmp_path: Path) -> None:
-    def on_day(measurement: str, day: int) -> str:
-        low = START_NS + day * DAY_NS
-        return f'SELECT * FROM "{measurement}" WHERE time >= {low} AND time < {low + DAY_NS}'
+@pytest.mark.parametrize("limits", [{}, {"max_select_point": 999, "max_select_series": 9, "max_select_buckets": 999}])
+def test_only_small_statements_run_on_the_event_loop(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, limits: dict[str, int]
+) -> None:
+    in_threads, run_in_thread = [], query_threads.QueryThreads.run
 
-    async def run() -> bool:
-        async with filled_reader(tmp_path) as reads, asyncio.timeout(60):
-            while not await compare(reads, on_day("gaps", 0), "", START_NS):
-                await asyncio.sleep(0)
-            # This caches the rows of all days, once the shards have been joined in the background.
-            shards = reads.local_shards.find("d", "p", START_NS, START_NS + DAYS * DAY_NS)
-            assert shards is not None
-            while await asyncio.to_thread(shards.sets[0].renewed().settled, "strings") is None:
-                await asyncio.sleep(0.01)
-            await compare(reads, on_day("strings", 2), "", START_NS)
-            return await compare(reads, on_day("strings", 3), "", START_NS)
+    def counted(self, *arguments):
+        in_threads.append(arguments)
+        return run_in_thread(self, *arguments)
 
-    assert asyncio.run(run())
+    monkeypatch.setattr(query_threads.QueryThreads, "run", counted)
+    recent = "FROM dense WHERE host =~ /^(a|b)$/ AND time > now() - 1d"
+    small = [f"SELECT mean(f) {recent} GROUP BY time(1h), host", f"SELECT last(f) {recent}", f"SELECT * {recent}"]
+    large = [f"SELECT holt_winters(mean(f), 2, 0) {recent} GROUP BY time(4h)", "SELECT count(f) FROM /e/"]
+    if not limits:
+        large.append(f"SELECT mean(f) {recent} GROUP BY time(1s)")
+
+    async def run() -> None:
+        async with filled_reader(tmp_path, **limits) as reads:
+            for text in (*small, *large):
+                for _ in range(2):  # The first query may have to sort new rows.
+                    in_threads.clear()
+                    assert b"values" in await result_of(reads, parse(text)[0], "p", START_NS + DAYS * DAY_NS)
+                assert bool(in_threads) == (text in large), text
+
+    asyncio.run(run())

@@ -1,0 +1,85 @@
+"""Reads the schema and the result of a SELECT in a single request to each owner.
+
+A plan depends on the schemas, which only the owners know. The coordinator therefore plans with the schemas that the
+previous query of these measurements returned, and each owner responds with its schemas and its partial result. The
+result is used only if the actual schemas produce the same plan, so an outdated guess only costs another request.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+import msgspec
+
+from dsdbd import query
+from dsdbd.cluster.rpc.message_codec import decode_answer, encode
+from dsdbd.coordinator.reads.queried_shards import SchemaAndResult, SchemaAndSelect
+from dsdbd.limits import MAX_STATEMENT_CACHE_BYTES
+from dsdbd.model.memo import BoundedCache
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from dsdbd.coordinator.reads.scatter_gather import ReadRequest
+    from dsdbd.query import MeasurementSchema, OwnerAnswer, SelectPlan
+    from dsdbd.query.schema import Schemas
+
+_ENTRY_BYTES, _NAME_BYTES, _EXTENT_BYTES = 1_000, 150, 150
+
+
+class Prefetched(NamedTuple):
+    """The partial results that all owners returned for a plan. ``points_before`` does not count their values."""
+
+    plan: SelectPlan
+    answers: list[OwnerAnswer]
+    points_before: int
+
+
+class RecentSchemas:
+    """The schemas that recent queries received from the owners."""
+
+    def __init__(self) -> None:
+        self._cache: BoundedCache[tuple[str, ...], Mapping[str, MeasurementSchema]]
+        self._cache = BoundedCache(MAX_STATEMENT_CACHE_BYTES)
+
+    def get(self, request: ReadRequest) -> Mapping[str, MeasurementSchema] | None:
+        """Return the last response to a schema request, or None."""
+        return self._cache.get((request.database, request.policy, *request.names))
+
+    def put(self, request: ReadRequest, schemas: Mapping[str, MeasurementSchema]) -> None:
+        """Remember the response to a schema request."""
+        key = request.database, request.policy, *request.names
+        names = [*key, *(name for one in schemas.values() for name in (*one.fields, *one.tags))]
+        extents = sum(len(one.extents) for one in schemas.values())
+        size_bytes = _ENTRY_BYTES + _NAME_BYTES * len(names) + sum(map(len, names)) + _EXTENT_BYTES * extents
+        self._cache.put(key, schemas, size_bytes)
+
+
+def whole_fetch(plan: SelectPlan, schemas: Schemas) -> query.Fetch | None:
+    """Return the step that fetches the complete result of a plan; None if the result is likely to need paging."""
+    step = next(query.paginate(plan, schemas), None)
+    return step if isinstance(step, query.Fetch) and step.plan is plan and plan.sources and not step.groups else None
+
+
+def combined_request(request: ReadRequest, times: tuple[int, int], step: query.Fetch) -> ReadRequest:
+    """Add a plan to the schema request for an inclusive time range."""
+    argument = encode(SchemaAndSelect(query.encode_plan(step.plan.for_owners()), *times))
+    return msgspec.structs.replace(request, kind="query", argument=argument, most_rows=step.most_rows)
+
+
+def split_responses(
+    responses: Sequence[OwnerAnswer],
+) -> tuple[dict[str, MeasurementSchema], list[OwnerAnswer]] | None:
+    """Return the merged schemas and the partial results; None if an owner runs a version without this request."""
+    schemas, partials = [], list["OwnerAnswer"]()
+    for response in responses:
+        if isinstance(response, query.SchemaAndPartial):
+            schemas.append(response.schema)
+            partials.append(b"" if response.partial is None else response.partial)
+        elif isinstance(response, bytes) and response:
+            decoded = decode_answer(response, SchemaAndResult, "a shard owner")
+            schemas.append(query.decode_schema(decoded.schema))
+            partials.append(decoded.partial)
+        else:
+            return None
+    return query.merge_schemas(schemas), partials

@@ -1,0 +1,62 @@
+"""Estimates whether a step of a query is small enough for the event loop. Reading data is limited separately."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from dsdbd.influxql import ast
+from dsdbd.limits import SMALL_ANSWER_CELLS
+from dsdbd.query.functions.transforms import FORECASTS, INDICATORS
+
+if TYPE_CHECKING:
+    from dsdbd.query.execution.partial_result import PartialResult
+    from dsdbd.query.logical_plan import SelectPlan
+    from dsdbd.query.schema import Schemas
+
+_MAX_ENCODED_BYTES = 4_096
+"""The encoded size of a statement or a plan reflects the number of its columns, conditions and measurements."""
+_MAX_MEASUREMENTS = 4
+_MAX_FIELDS = 256
+_MAX_PARTIAL_BYTES = 32 * SMALL_ANSWER_CELLS
+_MAX_WINDOW = 64
+_SLOW_TRANSFORMS = FORECASTS | INDICATORS
+_encoder = msgspec.msgpack.Encoder()
+
+
+def is_small_statement(select: ast.Select) -> bool:
+    """Return whether a statement is short and reads only a few measurements, each by its name."""
+    return (
+        len(select.sources) <= _MAX_MEASUREMENTS
+        and all(type(source) is ast.Measurement and source.regex is None for source in select.sources)
+        and len(_encoder.encode(select)) <= _MAX_ENCODED_BYTES
+    )
+
+
+def is_small_schema(schemas: Schemas) -> bool:
+    """Return whether wildcards expand to few columns."""
+    return sum(len(one.fields) + len(one.tags) for found in schemas.values() for one in found.values()) <= _MAX_FIELDS
+
+
+def is_small_plan(plan: SelectPlan) -> bool:
+    """Return whether the cost of a plan is proportional to the number of values that it reads."""
+    measurements = sum(len(source.measurements) for source in plan.sources)
+    return measurements <= _MAX_MEASUREMENTS and len(_encoder.encode(plan)) <= _MAX_ENCODED_BYTES
+
+
+def is_small_result(plan: SelectPlan, partial: PartialResult) -> bool:
+    """Return whether the final rows of a partial result are few, including those that ``fill()`` adds."""
+    if not is_small_plan(plan) or partial.size_bytes() > _MAX_PARTIAL_BYTES:
+        return False
+    for call in plan.calls:
+        for one in call.transforms:
+            if one.name in _SLOW_TRANSFORMS or (one.name == "moving_average" and one.arg > _MAX_WINDOW):
+                return False
+    parts = [part for part in (partial.states, *partial.tables) if part is not None]
+    rows = sum(map(len, parts))
+    if plan.interval_ns and plan.fill != "none" and rows:
+        lead = max((call.lead_buckets for call in plan.calls), default=0)
+        buckets = (plan.max_ns - plan.min_ns) // plan.interval_ns + 1 + lead
+        rows = max(rows, buckets * max(len(part.groups) for part in parts))
+    return rows * (len(plan.columns) + 1) <= SMALL_ANSWER_CELLS

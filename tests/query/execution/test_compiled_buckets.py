@@ -1,0 +1,79 @@
+"""Queries return the same result with the compiled bucket kernel and with NumPy."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from types import SimpleNamespace
+
+import pytest
+
+from dsdbd.query.execution import aggregate_scan, fill
+from dsdbd.query.tables import groups
+from tests.query.influx_reference import same_json
+from tests.query.query_engine import MemoryShard, Row, json_answer
+
+KERNEL = aggregate_scan.compiled_buckets
+pytestmark = pytest.mark.skipif(KERNEL is None, reason="the kernel is not compiled")
+
+SECOND_NS = 10**9
+FUNCTIONS = ("count", "sum", "mean", "min", "max", "spread", "first", "last")
+
+
+def random_shard(rng):
+    rows = []
+    for host in ("a", "b", "é", ""):
+        for disk in ("1", "2"):
+            tags = (("disk", disk), ("host", host)) if host else (("disk", disk),)
+            for second in sorted(rng.sample(range(-60, 60), rng.choice([1, 30, 100]))):
+                fields = {"dense": float(rng.randrange(4)), "huge": rng.choice([1, -1, 1]) * (2**62 + second)}
+                optional = {"f": rng.uniform(-9, 9), "i": rng.randrange(-3, 3), "b": rng.random() < 0.5, "s": "x"}
+                fields |= {key: value for key, value in optional.items() if rng.random() < 0.5}
+                rows.append(Row("m", tags, second * SECOND_NS, tuple(fields.items())))
+    return MemoryShard(rows)
+
+
+def random_query(rng):
+    def call():
+        field = rng.choice(["dense", "dense", "f", "f", "i", "i", "huge", "i::float", "absent"])
+        other = f"{rng.choice(['count', 'first', 'last'])}({rng.choice('bs')})"
+        return other if rng.random() < 0.08 else f"{rng.choice(FUNCTIONS)}({field})"
+
+    interval = rng.choice(["", "time(1s)", "time(7s)", "time(10s, -3s)", "time(1m, 13s)"])
+    calls = [call() for _ in range(rng.choice([1, 1, 3]))]
+    if interval and rng.random() < 0.2:
+        calls[0] = f"difference(max({rng.choice('fi')}))"
+    low = rng.randrange(-70, 30)
+    condition = f"time >= {low}s AND time < {low + rng.randrange(1, 130)}s" + rng.choice(["", "", " AND dense > 1"])
+    dimensions = ", ".join(filter(None, [interval, rng.choice(["", "host", "*", "disk, nothing"])]))
+    clause = rng.choice(["", "fill(none)", "fill(previous)", "fill(0)"]) if interval else ""
+    order = rng.choice(["", "", "ORDER BY time DESC"])
+    return (
+        f"SELECT {', '.join(calls)} FROM m WHERE {condition} {dimensions and 'GROUP BY ' + dimensions} {clause} {order}"
+    )
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_kernel_equals_numpy(monkeypatch, seed):
+    rng, used = random.Random(seed), Counter()
+
+    def counted(name):
+        def call(*arguments):
+            result = getattr(KERNEL, name)(*arguments)
+            used[name] += result is not None
+            return result
+
+        return call
+
+    kernel = SimpleNamespace(aggregate=counted("aggregate"), lay_out=counted("lay_out"))
+    nodes = [[random_shard(rng)]]
+    for _ in range(250):
+        text, results = random_query(rng), []
+        for compiled, few_series in ((kernel, 64), (None, 0)):
+            for module in (aggregate_scan, fill):
+                monkeypatch.setattr(module, "compiled_buckets", compiled)
+                monkeypatch.setattr(module, "IS_COMPILED", compiled is not None)
+            monkeypatch.setattr(groups, "_FEW_SERIES", few_series)
+            results.append(json_answer(text, nodes, 100 * SECOND_NS))
+        assert same_json(*results), text
+    assert used["aggregate"] > 100 and used["lay_out"] > 40, used
