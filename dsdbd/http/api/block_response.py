@@ -7,10 +7,11 @@ response. The client sets the pace: ``add`` and ``write`` wait until it has take
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, cast
 
 import structlog
-from aiohttp import web
+from aiohttp import set_zlib_backend, web
+from isal import isal_zlib
 
 from dsdbd.http.server.streaming import finish_stream, start_stream
 from dsdbd.limits import CLIENT_STALL_TIMEOUT_S
@@ -20,6 +21,10 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("query")
 _BLOCK_BYTES = 1 << 18
+_GZIP_LEVEL, _GZIP = 1, 16 + isal_zlib.MAX_WBITS
+
+# With zlib, compressing the result of a dashboard query takes longer than computing it.
+set_zlib_backend(cast("Any", isal_zlib))
 
 
 class BlockResponse:
@@ -68,7 +73,8 @@ class BlockResponse:
         if self._response is None:
             self._response = web.StreamResponse(headers=self.headers)
             self._response.content_type = self._content_type
-            self._pack(self._response)
+            if self._packs:
+                self._response.enable_compression(web.ContentCoding.gzip)
             await start_stream(self._request, self._response)
         await self._unless_stalled(self._response.write(block))
 
@@ -85,17 +91,14 @@ class BlockResponse:
     async def finish(self) -> web.StreamResponse:
         """Send the rest; a small body goes in one piece, with its length."""
         if self._response is None:
-            whole = web.Response(body=bytes(self._held), content_type=self._content_type, headers=self.headers)
-            self._pack(whole)
-            return whole
+            if self._packs:
+                self.headers["Content-Encoding"] = "gzip"
+            body = isal_zlib.compress(self._held, _GZIP_LEVEL, _GZIP) if self._packs else bytes(self._held)
+            return web.Response(body=body, content_type=self._content_type, headers=self.headers)
         if self._held:
             await self.write(bytes(self._held))
         await self._unless_stalled(finish_stream(self._request, self._response))
         return self._response
-
-    def _pack(self, response: web.StreamResponse) -> None:
-        if self._packs:
-            response.enable_compression(web.ContentCoding.gzip)
 
 
 def next_block(pieces: Iterator[bytes]) -> bytes:

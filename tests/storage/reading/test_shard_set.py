@@ -34,7 +34,14 @@ from tests.storage.storage_model import (
 )
 
 WIDTH = 100
-SHARDS = 14
+SHARDS = 7
+
+
+@pytest.fixture(autouse=True)
+def join_few_shards(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dsdbd.storage.reading.shard_set._MANY_SHARDS", 4)
+
+
 NAMES = ["m", "n", "o"]
 
 

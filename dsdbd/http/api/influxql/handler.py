@@ -69,7 +69,8 @@ class QueryHandler:
     async def __call__(self, request: web.Request) -> web.StreamResponse:
         """Answer a request; every statement is authorized before the first one is executed."""
         await self._catch_up.catch_up()
-        body = request.clone(client_max_size=self._node.config.http.max_body_size_bytes)
+        max_bytes = self._node.config.http.max_body_size_bytes
+        body = request if request.client_max_size == max_bytes else request.clone(client_max_size=max_bytes)
         user, form = await self._login.authenticate(request, body)
         text = form.get("q", "").strip()
         if not text:
