@@ -6,7 +6,6 @@ Kinds of traffic do not share connections, so that neither bulk copies nor a slo
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import enum
 import time
 from typing import TYPE_CHECKING
@@ -18,7 +17,8 @@ from dsdbd.errors import ShardUnavailable
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import AsyncIterator, Sequence
+    from collections.abc import Sequence
+    from types import TracebackType
 
     from dsdbd.cluster.rpc.answer_reader import Answer
     from dsdbd.system.tls.link_security import LinkSecurity
@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 
 class Lane(enum.Enum):
     """Kinds of traffic between nodes."""
+
+    # The hash of Enum is written in Python, and every request looks up its lane.
+    __hash__ = object.__hash__
 
     PULSE = "pulse"
     """Probes of the failure detector."""
@@ -135,13 +138,12 @@ class Channel:
         """The connections that are open."""
         return [one.socket for one in self._connections if one.is_open]
 
-    @contextlib.asynccontextmanager
-    async def request(self, timeout_s: float, *, last_resort: bool = False) -> AsyncIterator[None]:
-        """Hold a place for one request; waits for it at most ``timeout_s``, and is cancelled when the peer goes down.
+    def request(self, timeout_s: float, *, last_resort: bool = False) -> Request:
+        """Return a context that holds a connection slot for one request, and is cancelled when the peer goes down.
 
-        The code inside raises PeerUnreachable where the peer did not answer, which the circuit breaker counts; any
-        other error, and none, is an answer. Raises PeerUnreachable immediately if the queue is full, or if the circuit
-        is open and the request is not the caller's ``last_resort``.
+        The context waits for a slot for at most ``timeout_s``. The code inside raises PeerUnreachable if the peer did
+        not respond, which the circuit breaker counts; any other outcome is a response. Raises PeerUnreachable
+        immediately if the queue is full, or if the circuit is open and the request is not the caller's ``last_resort``.
         """
         if self.lane in _WITH_BREAKER and not self.breaker.allows(time.monotonic()) and not last_resort:
             left_s = self.breaker.left_s(time.monotonic())
@@ -150,33 +152,30 @@ class Channel:
                 f"it is tried again in {left_s:.1f}s",
                 sent=False,
             )
+        return Request(self, timeout_s)
+
+    async def begin(self, limit: asyncio.Timeout, timeout_s: float) -> None:
+        """Take a slot for a request whose ``limit`` expires when the peer goes down. Always call ``end`` later."""
         self.busy += 1
-        judged = False
-        try:
-            await self._take_place(timeout_s)
-            try:
-                async with self._broken_off_when_down():
-                    try:
-                        yield
-                    except PeerUnreachable as error:
-                        # The breaker saves callers from waiting. A process that has exited makes no caller wait, and
-                        # its successor must not be locked out.
-                        judged = not (error.refused or error.closed)
-                        if judged:
-                            self.breaker.failed(time.monotonic())
-                        raise
-                    except Exception:
-                        judged = True
-                        self.breaker.succeeded()
-                        raise
-                judged = True
-                self.breaker.succeeded()
-            finally:
-                self._places.release()
-        finally:
-            self.busy -= 1
-            if not judged:
-                self.breaker.gave_up()
+        self._under_way.add(limit)
+        await self._take_place(timeout_s)
+
+    def end(self, limit: asyncio.Timeout, error: BaseException | None, *, has_slot: bool) -> None:
+        """Release the slot of a request, and report its outcome to the circuit breaker."""
+        self.busy -= 1
+        self._under_way.discard(limit)
+        if has_slot:
+            self._places.release()
+        if not has_slot or not (error is None or isinstance(error, Exception)):
+            self.breaker.gave_up()
+        elif not isinstance(error, PeerUnreachable):
+            self.breaker.succeeded()
+        elif error.refused or error.closed:
+            # The breaker saves callers from waiting. A process that has exited makes no caller wait, and its successor
+            # must not be locked out.
+            self.breaker.gave_up()
+        else:
+            self.breaker.failed(time.monotonic())
 
     async def _take_place(self, timeout_s: float) -> None:
         if not self._places.locked():
@@ -188,7 +187,7 @@ class Channel:
             )
         self._waiting += 1
         try:
-            async with self._broken_off_when_down(sent=False), asyncio.timeout(timeout_s):
+            async with asyncio.timeout(timeout_s):
                 await self._places.acquire()
         except TimeoutError:
             raise PeerUnreachable(
@@ -196,21 +195,6 @@ class Channel:
             ) from None
         finally:
             self._waiting -= 1
-
-    @contextlib.asynccontextmanager
-    async def _broken_off_when_down(self, *, sent: bool = True) -> AsyncIterator[None]:
-        limit = asyncio.timeout(None)
-        try:
-            async with limit:
-                self._under_way.add(limit)
-                try:
-                    yield
-                finally:
-                    self._under_way.discard(limit)
-        except TimeoutError:
-            if not limit.expired():
-                raise
-            raise PeerUnreachable(f"{self.address} does not answer any more", sent=sent) from None
 
     def went_down(self) -> None:
         """Cancel all requests and close the connections, which may be dead when the peer is up again."""
@@ -225,3 +209,33 @@ class Channel:
         connections, self._connections, self._idle = self._connections, set(), []
         for connection in connections:
             connection.close()
+
+
+class Request:
+    """The context of ``Channel.request``. Generator-based contexts would double the CPU time of a small request."""
+
+    __slots__ = ("_channel", "_has_slot", "_limit", "_timeout_s")
+
+    def __init__(self, channel: Channel, timeout_s: float) -> None:
+        self._channel = channel
+        self._timeout_s = timeout_s
+        self._limit = asyncio.Timeout(None)
+        self._has_slot = False
+
+    async def __aenter__(self) -> None:
+        await self._limit.__aenter__()
+        try:
+            await self._channel.begin(self._limit, self._timeout_s)
+        except BaseException as error:
+            await self.__aexit__(type(error), error, None)
+            raise
+        self._has_slot = True
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        self._channel.end(self._limit, error, has_slot=self._has_slot)
+        try:
+            await self._limit.__aexit__(kind, error, traceback)
+        except TimeoutError:
+            raise PeerUnreachable(f"{self._channel.address} does not answer any more", sent=self._has_slot) from None

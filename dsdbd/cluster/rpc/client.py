@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import errno
 import functools
@@ -238,10 +239,12 @@ class PeerClient:
         cluster = own_cluster if cluster_id is None else cluster_id
         secrets = self.security.secrets
         headers = self._signed(method, path_qs, cluster, uuid, body, digest)
-        lines = [f"{method} {path_qs} HTTP/1.1", f"Host: {address}", *(f"{name}: {headers[name]}" for name in headers)]
-        head = "\r\n".join([*lines, f"Content-Length: {len(body)}", "", ""]).encode("ascii")
+        signed = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
+        head = f"{method} {path_qs} HTTP/1.1\r\nHost: {address}\r\n{signed}Content-Length: {len(body)}\r\n\r\n".encode(
+            "ascii"
+        )
         line = self._line(address, lane)
-        async with line.request(timeout_s, last_resort=last_resort), self._explained(address, OSError, BrokenAnswer):
+        async with line.request(timeout_s, last_resort=last_resort):
             may_repeat = method == "GET" or lane is Lane.READ
             try:
                 answer = await line.send([head, body] if body else [head], timeout_s, may_repeat=may_repeat)
@@ -249,6 +252,8 @@ class PeerClient:
                 if not self.security.has_certificate_files:
                     self._note_verdict(address, secrets, accepted=False)
                 raise
+            except (OSError, BrokenAnswer, TooLongAnswer, NoConnection) as failure:
+                raise self._error_of(address, failure) from failure
             self._away_since_s.pop(address, None)
             self.answered_s[address] = time.monotonic()
             error = error_from_body(answer.status, answer.body, address) if answer.status >= 300 else None
@@ -277,23 +282,26 @@ class PeerClient:
             raise PeerUnreachable(f"{address} is down: {error.message}", sent=False) from error
 
     @contextlib.asynccontextmanager
-    async def _explained(self, address: str, *further: type[Exception]) -> AsyncIterator[None]:
-        """Turn the failures of a connection, and those of ``further`` classes, into PeerUnreachable."""
-        failures: tuple[type[Exception], ...] = (TimeoutError, aiohttp.ClientError, *further)
+    async def _explained(self, address: str) -> AsyncIterator[None]:
+        """Turn the failures of an aiohttp connection into PeerUnreachable."""
         try:
             yield
-        except TooLongAnswer:
-            raise _too_long(address) from None
-        except (NoConnection, aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as failure:
-            error = failure.__cause__ if isinstance(failure, NoConnection) and failure.__cause__ else failure
-            if len(self._away_since_s) >= limits.MAX_PEER_POOLS:
-                self._away_since_s.clear()
-            self._away_since_s[address] = time.monotonic()
-            refused = getattr(error, "errno", None) == errno.ECONNREFUSED
-            raise PeerUnreachable(f"cannot reach {address}: {_reason(error)}", sent=False, refused=refused) from error
-        except failures as error:
-            closed = isinstance(error, _CLOSED)
-            raise PeerUnreachable(f"no answer from {address}: {_reason(error)}", sent=True, closed=closed) from error
+        except (TimeoutError, aiohttp.ClientError, NoConnection) as failure:
+            raise self._error_of(address, failure) from failure
+
+    def _error_of(self, address: str, failure: Exception) -> DSDBError:
+        """Return the error for the failure of a connection."""
+        if isinstance(failure, TooLongAnswer):
+            return _too_long(address)
+        if not isinstance(failure, NoConnection | aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError):
+            closed = isinstance(failure, _CLOSED)
+            return PeerUnreachable(f"no answer from {address}: {_reason(failure)}", sent=True, closed=closed)
+        error = failure.__cause__ if isinstance(failure, NoConnection) and failure.__cause__ else failure
+        if len(self._away_since_s) >= limits.MAX_PEER_POOLS:
+            self._away_since_s.clear()
+        self._away_since_s[address] = time.monotonic()
+        refused = getattr(error, "errno", None) == errno.ECONNREFUSED
+        return PeerUnreachable(f"cannot reach {address}: {_reason(error)}", sent=False, refused=refused)
 
     @contextlib.asynccontextmanager
     async def stream(
@@ -365,7 +373,7 @@ class _NodeConnector(aiohttp.BaseConnector):
         self._security = security
 
     async def _create_connection(self, *_: Any) -> ResponseHandler:
-        return await connect(self._address, self._security, lambda _: ResponseHandler(self._loop))
+        return await connect(self._address, self._security, lambda _: ResponseHandler(asyncio.get_running_loop()))
 
 
 class Pieces:
