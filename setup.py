@@ -5,7 +5,14 @@ from setuptools import Extension, setup
 HEADERS = {
     "dsdbd/inputs/prometheus/compiled": ["request_reader.hpp", "../../model/line_protocol/text.hpp"],
     "dsdbd/model/compiled_digest": [],
-    "dsdbd/model/line_protocol/compiled": ["body_reader.hpp", "series_key.hpp", "tables.hpp", "text.hpp"],
+    "dsdbd/model/compiled_samples": [],
+    "dsdbd/model/line_protocol/compiled": [
+        "body_reader.hpp",
+        "series_cache.hpp",
+        "series_key.hpp",
+        "tables.hpp",
+        "text.hpp",
+    ],
     "dsdbd/query/execution/compiled_buckets": [],
     "dsdbd/query/functions/compiled_search": ["parameter_search.hpp"],
     "dsdbd/query/output/compiled_rows": ["row_writer.hpp"],

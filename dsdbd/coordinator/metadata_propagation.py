@@ -53,9 +53,9 @@ class PropagatedShards:
         self._shards: set[int] = set()
         self._lock = asyncio.Lock()
 
-    def __contains__(self, shard_id: int) -> bool:
-        """Whether the other nodes know a shard. Any thread may ask."""
-        return shard_id in self._shards
+    def has_all(self, shards: Collection[int]) -> bool:
+        """Return whether the other nodes know all of these shards."""
+        return self._shards.issuperset(shards)
 
     async def propagate(self, shards: Collection[int]) -> None:
         """Wait until the other nodes know these shards; returns at once where they do."""

@@ -26,6 +26,7 @@ _TIMEX_BYTES = 512
 
 _COMPILED = {
     "line protocol": "dsdbd.model.line_protocol.compiled",
+    "splitting of writes by shard": "dsdbd.model.compiled_samples",
     "digests of replicas": "dsdbd.model.compiled_digest",
     "remote write": "dsdbd.inputs.prometheus.compiled",
     "holt_winters": "dsdbd.query.functions.compiled_search",

@@ -28,7 +28,6 @@ from dsdbd.http.auth.authorizer import Authorizer
 from dsdbd.http.auth.browser_requests import refuse_other_sites
 from dsdbd.http.auth.node_signature import NodeSignatures
 from dsdbd.http.fast_path.connection import FastPath
-from dsdbd.http.fast_path.write_batching import WriteBatcher
 from dsdbd.http.internal.routes import NodeApi
 from dsdbd.http.page.assets import PageFiles
 from dsdbd.http.private_socket import private_socket
@@ -66,7 +65,6 @@ class Applications:
         node.statistics.register("httpd", self._stats.values)
         self.catch_up = catch_up = MetadataCatchUp(node, services.detector)
         self._write = WriteHandler(node, intake, self.auth, catch_up, self._stats)
-        self._write_batcher = WriteBatcher(node, services.writer, self._write)
         self._query = QueryHandler(services, self.auth, catch_up)
         self._sql = SqlHandler(services, sql, self.auth, catch_up)
         self._remote_write = RemoteWriteHandler(self._write, self._write.max_body_bytes, node.memory)
@@ -91,10 +89,8 @@ class Applications:
         return FastPath(
             make_connection,
             self._write,
-            self._write_batcher,
             self._stats,
             self._remote_write.packed,
-            limit_bytes=self._write.max_body_bytes,
             log_enabled=self._node.config.http.log_enabled,
             requires_tls=requires_tls,
         )

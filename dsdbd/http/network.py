@@ -16,7 +16,7 @@ from dsdbd.config import join_address, split_address
 from dsdbd.config.further_addresses import ADMIN, further_addresses
 from dsdbd.errors import AddressError, ConfigError
 from dsdbd.http.internal.node_connection import NodeConnection
-from dsdbd.http.server.aiohttp_connection import AiohttpConnection
+from dsdbd.http.server.aiohttp_connection import AiohttpConnection, track_requests
 from dsdbd.http.sockets.connection_limit import limited
 from dsdbd.http.sockets.idle_connections import IdleConnections, close_idle, max_connection_files
 from dsdbd.http.sockets.listener import AcceptThread, Endpoint, Listener
@@ -186,6 +186,7 @@ class Network:
         self._runners.append(runner)
         server = runner.server
         assert server is not None
+        track_requests(server)
         return server, functools.partial(AiohttpConnection, server, loop=asyncio.get_running_loop(), **options)
 
     def _connection_factory(

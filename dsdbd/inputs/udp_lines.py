@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from dsdbd.errors import RequestError
 from dsdbd.model.line_protocol.parsed import LineError, Parsed
-from dsdbd.model.line_protocol.parser import parse_joined
+from dsdbd.model.line_protocol.parser import parse_bodies
 from dsdbd.model.timestamps import PRECISION_NS
 
 if TYPE_CHECKING:
@@ -20,15 +20,12 @@ def line_decoder(precision: str) -> Decoder:
     unit_ns = PRECISION_NS[precision]
 
     def decode(messages: Sequence[Message]) -> Parsed:
-        """Read all datagrams at once; where that would mix them up, each half of them, down to a single one."""
+        """Read all datagrams at once. If that fails, read each half of them, down to a single datagram."""
         try:
-            parsed = parse_joined(messages, unit_ns=unit_ns)
+            return parse_bodies(messages, unit_ns=unit_ns, rows=[])
         except RequestError as error:
-            parsed = None
             if len(messages) == 1:
                 return Parsed((), (LineError.of(1, messages[0].data, error.message),), (), 0, 1, 0)
-        if parsed is not None:
-            return parsed
         half = len(messages) // 2
         return _both(decode(messages[:half]), decode(messages[half:]))
 

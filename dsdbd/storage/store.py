@@ -295,6 +295,18 @@ class Store:
             raise Overloaded(f"storage holds as many unwritten points as it may: {reason}; retry later")
         return pending.done
 
+    def open_shards(self, keys: Sequence[ShardKey]) -> dict[ShardKey, Exception]:
+        """Create or load shards, so that ``submit`` reads no file. Return the errors of the shards that failed."""
+        failures: dict[ShardKey, Exception] = {}
+        for key in keys:
+            try:
+                shard = self._shard_for(key)
+                if not shard.was_moved:
+                    _load(shard)
+            except DSDBError as error:
+                failures[key] = error
+        return failures
+
     def number_series(self, key: ShardKey, points: Sequence[Points]) -> None:
         """Number many new series of a shard before ``submit``, so that no other write waits for it.
 

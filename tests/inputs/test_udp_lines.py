@@ -57,12 +57,12 @@ PIECES = st.sampled_from(
 )
 
 
-@pytest.mark.parametrize("reader", [parser.read_body, line_reader.read_body], ids=["compiled", "python"])
+@pytest.mark.parametrize("reader", [parser.read_bodies, line_reader.read_bodies], ids=["compiled", "python"])
 @settings(max_examples=examples(200))
 @given(datagrams=st.lists(st.lists(PIECES, max_size=6).map(b"".join), max_size=5))
 def test_datagrams_give_what_each_gives_alone(reader: object, datagrams: list[bytes]) -> None:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(parser, "read_body", reader)
+        patch.setattr(parser, "read_bodies", reader)
         together = decode(*datagrams)
         alone = [line_decoder("n")([Message(data, NOW_NS + number)]) for number, data in enumerate(datagrams)]
     assert lines_of(together) == sorted(line for parsed in alone for line in lines_of(parsed))

@@ -155,3 +155,15 @@ def test_samples_of_the_first_format_are_read() -> None:
     ]
     with pytest.raises(CorruptData):
         decode_batch(encoded.replace(b"\1\0\0\0\xc4", b"\2\0\0\0\xc4"))
+
+
+@given(written.filter(bool), st.integers(1, 5))
+def test_the_compiled_split_equals_the_reference(points: list[Point], parts: int) -> None:
+    compiled = pytest.importorskip("dsdbd.model.compiled_samples")
+    samples = samples_of(points)
+    part_of = (samples.time_ns + samples.key_of) % parts * 2
+
+    def encoded(found: Any) -> list[tuple[int, bytes]]:
+        return [(number, encode_batch(Batch(1, part))) for number, part in found]
+
+    assert encoded(compiled.divide_samples(samples, part_of)) == encoded(samples.divide(part_of))

@@ -57,6 +57,7 @@ PURE_MODULES = (
 IMPURE_MODULES = {"asyncio", "socket", "os", "time", "random", "aiohttp", "structlog"}
 DANGEROUS_MODULES = {"pickle", "cPickle", "marshal", "shelve", "dill"}
 DANGEROUS_CALLS = {"eval", "exec"}
+NAMED_TUPLE_ATTRIBUTES = {"_asdict", "_fields", "_make", "_replace"}
 
 # The brackets keep this file from matching its own pattern.
 UNFINISHED_WORK = re.compile(r"\b([T]ODO|[F]IXME|[X]XX)\b")
@@ -120,6 +121,19 @@ def unguarded_decoders(tree: ast.AST) -> list[str]:
     return found
 
 
+def aiohttp_internals(tree: ast.AST) -> list[str]:
+    """Return the private attributes that a module which imports aiohttp uses without defining them.
+
+    That includes the attributes that a subclass inherits, which ruff's rule for private access permits.
+    """
+    if "aiohttp" not in imported_modules(tree):
+        return []
+    private = [node for node in ast.walk(tree) if isinstance(node, ast.Attribute) and re.match(r"_[^_]", node.attr)]
+    own = {node.attr for node in private if isinstance(node.ctx, ast.Store) and ast.unparse(node.value) == "self"}
+    own |= {node.name for node in functions(tree)} | NAMED_TUPLE_ATTRIBUTES
+    return [f"{node.attr} in line {node.lineno}" for node in private if node.attr not in own]
+
+
 def has_assertion(tree: ast.AST) -> bool:
     """Whether there is an assertion, or a call of pytest.raises, pytest.warns or pytest.fail."""
     for node in ast.walk(tree):
@@ -150,6 +164,7 @@ def violations(root: Path) -> Iterator[str]:
     rules = [
         (product, long_functions, f"function is longer than {MAX_FUNCTION_LINES} lines"),
         (product, dangers, "unpickling or evaluation"),
+        (product, aiohttp_internals, "private attribute that may belong to aiohttp"),
         (decoder_users, unguarded_decoders, "typed decoder outside dsdbd/decoding.py"),
         (pure, impure_imports, "pure module imports an I/O module"),
     ]

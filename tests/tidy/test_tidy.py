@@ -26,11 +26,13 @@ def write(root: Path, name: str, source: str) -> None:
         ("dsdbd/a.py", "eval('1')", "eval() in line 1"),
         ("dsdbd/a.py", "msgspec.json.decode(data, type=X)", "typed decoder"),
         ("dsdbd/a.py", "msgspec.msgpack.Decoder(X)", "typed decoder"),
+        ("dsdbd/a.py", "import aiohttp\nrequest.protocol._waiter", "may belong to aiohttp: _waiter in line 2"),
+        ("dsdbd/a.py", "from aiohttp import web\nclass A(web.B):\n  def f(self): self._close", "aiohttp: _close"),
         ("dsdbd/model/a.py", "import os.path", "pure module imports an I/O module: os"),
         ("tests/test_a.py", "def test_x():\n    f()", "no assertion"),
         ("docs/a.md", "TO" + "DO: later", "unfinished work"),
     ],
-    ids=["long", "long async", "pickle", "eval", "decode", "decoder", "impure", "no assertion", "unfinished"],
+    ids=lambda value: value[:24],
 )
 def test_violation_fails_the_step(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], name: str, source: str, message: str

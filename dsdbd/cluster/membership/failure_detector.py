@@ -100,6 +100,11 @@ class FailureDetector:
         self._follow_members()
         return {number for number, watched in self._by_data_id.items() if watched.may_restrict_series}
 
+    def accepts_batch_lists(self, data_id: int) -> bool:
+        """Return whether a data node has reported that it accepts several batches in one request."""
+        watched = self._by_data_id.get(data_id)
+        return watched is not None and watched.accepts_batch_lists
+
     def series_check_address(self, data_id: int) -> str | None:
         """Return the address of a data node, or None if it is down or its version has no series check."""
         watched = self._by_data_id.get(data_id)
@@ -492,6 +497,7 @@ class FailureDetector:
             watched.excludes_us, watched.owes_writes = answer.left_out, answer.owes
             watched.recovered_ns, watched.cluster_file = answer.recovered_ns, answer.cluster_file
             watched.is_full, watched.restricts_series = answer.full, answer.restricts_series
+            watched.accepts_batch_lists = answer.accepts_batch_lists
             watched.expects_leader, watched.protections = answer.expects_leader, answer.protections
             # So that the versions of a node that has just joined are newer than those that others confirmed before.
             _tell_each([partial(callback, answer.version) for callback in self._on_version])

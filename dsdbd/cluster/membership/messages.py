@@ -247,6 +247,8 @@ class ProbeAnswer(msgspec.Struct, frozen=True):
     """Whether it votes, and has a leader or expects one within seconds. Earlier versions do not send this."""
     protections: dict[str, bool] = {}
     """As returned by ``own_protections``."""
+    accepts_batch_lists: bool = False
+    """Whether it accepts the batches of several shards and writes in one request. Earlier versions do not."""
 
 
 def encode(message: msgspec.Struct) -> bytes:

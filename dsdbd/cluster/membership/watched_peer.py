@@ -48,6 +48,7 @@ class WatchedPeer(msgspec.Struct):
     """The last recovery of the metadata that it knows."""
     is_full: bool = False
     restricts_series: bool | None = None
+    accepts_batch_lists: bool = False
     expects_leader: bool = True
     protections: dict[str, bool] = {}
     cluster_file: str = ""

@@ -6,16 +6,14 @@ What happens between ``POST /write`` and the answer, once the line protocol is p
    (``_ensure_shard_groups``). ``FieldTypes.settle`` registers new fields in the metadata and drops points with a value
    of another type than their shard group holds.
 2. ``shard_mapper.split_by_shard`` finds the shard of each point; the version clock gives the write its version.
-3. ``ReplicaWriter.store`` sends one encoded batch to every owner at once: ``LocalWriter.store`` appends it to this
-   node's log, another owner receives it in ``PointsWriter.receive``. ``AckCount`` counts the answers.
+3. ``ReplicaWriter.store`` sends each encoded batch to all its owners concurrently. ``LocalWriter`` appends batches to
+   this node's WAL. ``RemoteWriter`` combines the batches for another owner into one request, which that owner passes to
+   ``PointsWriter.receive_all``. ``AckCount`` counts the responses, on a single node too.
 4. The client is answered as soon as its consistency level is met (``ReplicatedBatch.decide``). Without a level the
    write also waits, for two seconds at most, for all owners that are up.
 5. When all owners have answered or failed, ``HintWriter`` writes a hint for each one that may miss the batch. Hints may
    arrive in any order, because each row carries its version. Where no owner has the batch there is no hint, so that
    "nothing was stored" stays true.
-
-Points whose shards only this node owns take a shortcut, ``PointsWriter.store_locally``, which hands them to the log at
-once.
 
 An owner refuses a new write whose version is far below the newest it has seen. The coordinator then gives the batch a
 higher version at all owners (``ReplicaWriter._raise_version``), unless the client has its answer. So writes that a

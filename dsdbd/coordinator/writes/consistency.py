@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 import re
+from collections.abc import Sequence
 
 import msgspec
 
@@ -187,13 +188,13 @@ def timeout_message(shard_id: int, timeout_s: float, confirmed: int = 0, require
     )
 
 
-def only_owner_failure(error: BaseException, shard_id: int) -> BaseException:
-    """The error of a shard's only owner, worded as for a shard with several owners."""
-    if not isinstance(error, DSDBError):
-        return error
-    count = AckCount(owners=1, required=1)
-    if isinstance(error, OutcomeUnknown):
-        count.note_unknown(error)
-    else:
-        count.refuse(error)
-    return count.failure(shard_id)
+def combined_error(failures: Sequence[DSDBError], shards: int) -> DSDBError:
+    """Return one error for a write to several shards. The outcome is unknown if any shard was or may be stored."""
+    first = failures[0]
+    stored_nothing = len(failures) == shards and all(isinstance(one, Unavailable | RequestError) for one in failures)
+    if shards == 1 or stored_nothing:
+        return first
+    return OutcomeUnknown(
+        f"write not confirmed: {len(failures)} of {shards} shards failed, writing the points again is harmless: "
+        f"{first.message}"
+    )

@@ -1,72 +1,135 @@
-"""Stores batches in this node's own shards, for its own coordinator and for others."""
+"""Stores batches in this node's own shards, for its own coordinator and for other coordinators."""
 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
+import itertools
+from concurrent.futures import Future
+from typing import TYPE_CHECKING, NamedTuple
 
 from dsdbd.coordinator.writes.backpressure import wait_for_memory
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.model.columns import Batch
     from dsdbd.replication.repair.service import AntiEntropy
-    from dsdbd.storage import ShardKey
+    from dsdbd.storage import ShardKey, Store
 
 SLOW_STORE_S = 1.0
-"""An owner that takes longer to store a batch marks its replica as suspect, so that queries go to others before any
-client was told that the points are stored."""
+"""An owner that takes longer to store a batch marks its replica as suspect, so that queries go to other replicas before
+any client is told that the points are stored."""
+Results = list[BaseException | None]
+"""For each batch, None if the owner has it on stable storage, and otherwise the error."""
+
+
+class LocalBatch(NamedTuple):
+    """A batch for a local shard, both decoded and encoded."""
+
+    key: ShardKey
+    batch: Batch
+    encoded: bytes
 
 
 class LocalWriter:
-    """The replicas of this node as a target of writes; used on the event loop."""
+    """The replicas of this node as a target of writes. Use it on the event loop."""
 
     def __init__(self, node: LocalNode, storage: LocalStore, repair: AntiEntropy) -> None:
         self._node = node
         self._storage = storage
         self._repair = repair
+        self._tasks: set[asyncio.Task[None]] = set()
         self.opened_shards: set[int] = set()
-        """Shards of this node whose first batch was taken."""
+        """The local shards that have accepted a batch since startup."""
 
-    def require_open_storage(self) -> None:
-        """Raise Unavailable while the storage opens, or where this node has none."""
-        self._storage.require()
+    def store(self, batches: Sequence[LocalBatch], done: Callable[[Results], None]) -> None:
+        """Store at least one batch durably, and call ``done`` with the results after this method has returned.
 
-    async def store(self, key: ShardKey, batch: Batch, encoded: bytes) -> None:
-        """Store a batch durably. The first batch of a shard may read its files, so a thread hands it to the log.
-
-        Raises NotOwner where this node ceased to be an owner meanwhile: what a former owner stores may be removed
-        before an owner has taken it over, so that it confirms nothing.
+        A batch fails with NotOwner if this node ceases to be an owner in the meantime, because the shard of a former
+        owner can be removed before the new owner has copied the batch. Raises Unavailable if the storage is not open.
         """
-        store = self._storage.require()
-        self._refuse_unless_owner(key.shard_id)
-        self._repair.crashed_coordinators.note_write(key.shard_id)
-        slow = asyncio.get_running_loop().call_later(SLOW_STORE_S, self._repair.suspect_refusing, key.shard_id)
+        store, loop = self._storage.require(), asyncio.get_running_loop()
+        shard_ids = [one.key.shard_id for one in batches]
+        slow = loop.call_later(SLOW_STORE_S, self._suspect, *shard_ids)
+
+        def wait(futures: list[Future[None]]) -> None:
+            finished = itertools.count(1)
+
+            def on_logged(_: object) -> None:
+                # This runs on the WAL thread. The event loop can be closed during shutdown.
+                if next(finished) == len(futures) and not loop.is_closed():
+                    loop.call_soon_threadsafe(finish, futures)
+
+            for future in futures:
+                future.add_done_callback(on_logged)
+
+        def finish(futures: list[Future[None]]) -> None:
+            slow.cancel()
+            results = list(map(self._result, shard_ids, futures))
+            # The futures refer to their callback, and so to this function and to the points.
+            futures.clear()
+            done(results)
+
+        if self.opened_shards.issuperset(shard_ids) and store.has_room() and not self._node.memory.is_exhausted():
+            wait([self._submit(store, one, is_admitted=True) for one in batches])
+        else:
+            task = loop.create_task(self._submit_later(store, batches, wait))
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+
+    async def _submit_later(
+        self, store: Store, batches: Sequence[LocalBatch], wait: Callable[[list[Future[None]]], None]
+    ) -> None:
+        """Wait for memory, and open new shards in a thread because that can read their files."""
         try:
             await wait_for_memory(self._node, store.is_catching_up)
             is_admitted = store.has_room()
-            if key.shard_id in self.opened_shards:
-                stored = store.submit(key, batch, encoded, is_admitted=is_admitted)
-            else:
-                stored = await asyncio.to_thread(store.submit, key, batch, encoded, is_admitted=is_admitted)
-                self.opened_shards.add(key.shard_id)
-            await asyncio.wrap_future(stored)
-        except Exception:
-            # Other owners may have it, and only the coordinator knows that this one misses it.
-            self._repair.suspect_refusing(key.shard_id)
-            raise
-        finally:
-            slow.cancel()
-        self._refuse_unless_owner(key.shard_id)
+            closed = [one.key for one in batches if one.key.shard_id not in self.opened_shards]
+            closed = [key for key in closed if not self._is_former_owner(key.shard_id)]
+            failures = await asyncio.to_thread(store.open_shards, closed) if closed else {}
+            self.opened_shards.update(key.shard_id for key in closed if key not in failures)
+        except Exception as error:  # every batch needs a result
+            failures, is_admitted = {one.key: error for one in batches}, False
+        wait(
+            [
+                _failed(failures[one.key]) if one.key in failures else self._submit(store, one, is_admitted=is_admitted)
+                for one in batches
+            ]
+        )
 
-    def _refuse_unless_owner(self, shard_id: int) -> None:
-        if self.is_former_owner(shard_id):
-            raise self._node.shards.not_owner(shard_id)
+    def _submit(self, store: Store, one: LocalBatch, *, is_admitted: bool) -> Future[None]:
+        if self._is_former_owner(one.key.shard_id):
+            return _failed(self._node.shards.not_owner(one.key.shard_id))
+        self._repair.crashed_coordinators.note_write(one.key.shard_id)
+        try:
+            return store.submit(*one, is_admitted=is_admitted)
+        except Exception as error:  # every batch needs a result
+            return _failed(error)
 
-    def is_former_owner(self, shard_id: int) -> bool:
-        """Whether all replicas of a live shard are on other nodes, by the newest metadata."""
-        own, state = self._node.data_id, self._node.metadata.state
-        if len(state.data_nodes) == 1 and state.data_nodes[0].id == own:
-            return False
+    def _result(self, shard_id: int, stored: Future[None]) -> BaseException | None:
+        if self._is_former_owner(shard_id):
+            return self._node.shards.not_owner(shard_id)
+        error = stored.exception()
+        if error is not None:
+            # Other owners may have the batch, and only the coordinator knows that this replica is missing it.
+            self._suspect(shard_id)
+        return error
+
+    def _suspect(self, *shard_ids: int) -> None:
+        """Mark replicas as suspect, unless they are the only replica of their shard."""
+        for shard_id in shard_ids:
+            place = self._node.shards.get(shard_id)
+            if place is None or place.shard.owners != (self._node.data_id,):
+                self._repair.suspect_refusing(shard_id)
+
+    def _is_former_owner(self, shard_id: int) -> bool:
+        """Return whether all replicas of a live shard are on other nodes, according to the newest metadata."""
         return shard_id in self._node.shards.elsewhere()
+
+
+def _failed(error: BaseException) -> Future[None]:
+    future: Future[None] = Future()
+    future.set_exception(error)
+    return future

@@ -7,10 +7,9 @@ is the same for every owner; nothing is parsed twice.
 from __future__ import annotations
 
 import asyncio
+import enum
 import time
 from collections.abc import Callable
-from concurrent.futures import Future
-from functools import partial
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -23,20 +22,21 @@ from dsdbd.cluster.metadata_catch_up import reach_index
 from dsdbd.cluster.shard_map import key_of, shard_key
 from dsdbd.coordinator.clock_agreement import clock_problem
 from dsdbd.coordinator.metadata_propagation import PropagatedShards
-from dsdbd.coordinator.writes.checked_fields import CheckedFields
-from dsdbd.coordinator.writes.consistency import Consistency, only_owner_failure
+from dsdbd.coordinator.writes.consistency import Consistency
 from dsdbd.coordinator.writes.field_types import DroppedPoints, filter_rows
+from dsdbd.coordinator.writes.local_writer import LocalBatch
 from dsdbd.coordinator.writes.offload import run_or_offload
 from dsdbd.coordinator.writes.recent_points import RecentPoints
+from dsdbd.coordinator.writes.remote_writer import ShardBatch
+from dsdbd.coordinator.writes.replica_writer import ShardWrite
 from dsdbd.coordinator.writes.series_admission import SeriesAdmission
-from dsdbd.coordinator.writes.shard_mapper import is_covered, split_by_shard, uncovered_times
+from dsdbd.coordinator.writes.shard_mapper import have_first_types, is_covered, split_by_shard, uncovered_times
 from dsdbd.errors import DSDBError, NotFound, OutcomeUnknown, PartialWrite, RequestError, Unavailable, VersionBehind
 from dsdbd.meta.commands import CreateShardGroups
 from dsdbd.meta.state import lookups
 from dsdbd.model.columns import Batch, Points
 from dsdbd.model.encoding.batch_codec import decode_batch, encode_batch
 from dsdbd.model.samples import Samples, count_rows
-from dsdbd.storage import ShardKey
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -46,32 +46,36 @@ if TYPE_CHECKING:
     from dsdbd.cluster.local_store import LocalStore
     from dsdbd.cluster.membership.failure_detector import FailureDetector
     from dsdbd.coordinator.writes.field_types import FieldTypes
-    from dsdbd.coordinator.writes.local_writer import LocalWriter
+    from dsdbd.coordinator.writes.local_writer import LocalWriter, Results
     from dsdbd.coordinator.writes.replica_writer import ReplicaWriter
-    from dsdbd.meta.state.meta_state import RetentionPolicy, Shard
+    from dsdbd.meta.state.lookups import ShardPlace
+    from dsdbd.meta.state.meta_state import RetentionPolicy
     from dsdbd.replication.handoff.service import HintedHandoff
 
 log = structlog.get_logger("write")
 Forward = Callable[[str, str, "Sequence[Points]"], None]
 """Takes database, policy and points."""
-Stored = list[tuple[int, Future[None]]]
-"""Shard ids with the futures of their batches, which are done when the points are durable and visible."""
 EXPIRED_REASON = "points beyond retention policy"
 _LATE_S = 1.0
 """Requests whose common write failed later than this are not stored one by one: their clients have waited enough."""
-_DENSE_TABLES = 16
-"""Rows of so few measurements are checked and divided column by column: ``_DENSE_ROWS`` of them take as long as a row
-of many measurements."""
-_DENSE_ROWS = 100
-_ROW_BYTES = 50
-"""Least size of an encoded row, to tell a small batch from its bytes."""
+_MAX_INLINE_COLUMNS = 2_000
+"""The types of this many columns are checked on the event loop."""
+_MAX_INLINE_SAMPLES = 16_384
+_MAX_INLINE_TABLES, _MAX_INLINE_ROWS = 8, 1_000
+"""Writes up to these sizes are split and encoded on the event loop, which takes less than a millisecond."""
+_MAX_INLINE_DECODE_BYTES = 32 << 10
+
+
+class Together(enum.Enum):
+    """The outcome of storing the points of several requests as one write."""
+
+    STORED = enum.auto()
+    NOT_STORED = enum.auto()
+    MAYBE_STORED = enum.auto()
 
 
 class PointsWriter:
-    """The coordinator of writes; one per node.
-
-    ``write`` takes every write. ``store_locally`` is a shortcut for shards that only this node owns.
-    """
+    """The coordinator of writes; one per node."""
 
     def __init__(
         self,
@@ -99,7 +103,6 @@ class PointsWriter:
         self.recent = RecentPoints()
         self._propagated = PropagatedShards(node, detector)
         self._live_shards: Mapping[int, object] = {}
-        self._checked = CheckedFields()
         self.admission = SeriesAdmission(node, storage, detector)
 
     async def write(
@@ -153,58 +156,12 @@ class PointsWriter:
         if dropped:
             raise PartialWrite(f"partial write: {dropped[0].reason} dropped={sum(drop.count for drop in dropped)}")
 
-    def version(self) -> int:
-        """The version of a write that begins now, for ``store_locally``; call it on the event loop."""
-        return self.clock.next()
-
     def owes(self, uuid: str) -> bool | None:
         """Whether a node may miss writes that this one coordinated; None where this one writes no hints."""
         if not self._handoff.is_open:
             return None
         owner = next((node.id for node in self._node.metadata.state.data_nodes if node.uuid == uuid), None)
         return owner is not None and (self._replicas.may_miss_writes(owner) or self._handoff.may_miss_points(owner))
-
-    def store_locally(
-        self, *, database: str, policy: str, points: Sequence[Points], version: int, now_ns: int, in_thread: bool
-    ) -> Stored | None:
-        """Hand points to this node's own log at once, on the event loop or in a thread.
-
-        None, and nothing is stored, where ``write`` has to take them: for a policy, a field or a time that the metadata
-        does not cover, a shard with other owners, storage that is still opening, files that would be read on the event
-        loop, the first version after a pause, series that must be admitted first, and a lack of memory.
-        """
-        node = self._node
-        store = self._storage.opened
-        try:
-            found = lookups.policy(node.metadata.state, database, policy)
-        except NotFound:
-            return None
-        if store is None or not self.clock.is_reserved(version) or _is_replicated(found):
-            return None
-        if not store.has_room() or node.memory.is_exhausted():
-            return None
-        points = self._sendable(points)
-        if self.admission.is_restricting or not self._is_covered(points, found, now_ns):
-            return None
-        by_shard = split_by_shard(points, found.shard_groups, may_join=self._is_upgraded)
-        for shard, _ in by_shard:
-            if shard.owners != (node.data_id,) or shard.incoming or store.index.must_reload(shard.id):
-                return None
-            if shard.id not in self._propagated or (not in_thread and shard.id not in self._local.opened_shards):
-                return None
-        stored: Stored = []
-        for shard, parts in by_shard:
-            batch, key = Batch(version, parts), shard_key(database, found, shard.id)
-            try:
-                store.number_series(key, parts)
-                future = store.submit(key, batch, self._encode(batch), is_admitted=True)
-            except DSDBError as error:
-                future = Future()
-                future.set_exception(error)
-            stored.append((shard.id, future))
-            if found.subscriptions and self._forward is not None:
-                future.add_done_callback(partial(_forward, self._forward, database, found.name, parts))
-        return stored
 
     async def store_together(
         self,
@@ -214,57 +171,31 @@ class PointsWriter:
         points: Sequence[Points],
         consistency: Consistency | None,
         requests: int,
-    ) -> bool:
-        """Store the points of several requests at their owners as one write; whether all of them are stored.
+    ) -> Together:
+        """Store the points of several requests as one write.
 
-        Where they are not, each request has to be stored alone: an error may concern only some of them. Raises
-        OutcomeUnknown where that was found too late to try again.
+        Unless all points are stored, the caller must store each request separately, because an error can concern only
+        some requests. Raises OutcomeUnknown if the write fails too late for that.
         """
-        began_s = time.monotonic()
+        began_s, error = time.monotonic(), None
         try:
             if await self._write(database, policy, points, consistency, is_all_or_nothing=True):
-                return False
-        except DSDBError as error:
+                return Together.NOT_STORED
+        except DSDBError as raised:
             if time.monotonic() - began_s < _LATE_S:
-                return False
+                return Together.MAYBE_STORED if isinstance(raised, OutcomeUnknown) else Together.NOT_STORED
+            error = raised.message
+        if database != self._node.config.monitor.store_database:
             self.stats.req += requests
             self.stats.point_req += count_rows(points)
-            self.stats.write_timeout += requests
-            raise OutcomeUnknown(error.message) from error
-        self.stats.req += requests
-        self.stats.point_req += count_rows(points)
-        self.stats.write_ok += requests
-        self.recent.add(database, points)
-        return True
-
-    def count_stored(self, requests: int, database: str, points: Sequence[Points], error: BaseException | None) -> None:
-        """Add requests that ``store_locally`` took to the statistics; call it on the event loop."""
-        rows = count_rows(points)
-        self.stats.req += requests
-        self.stats.point_req += rows
-        self.stats.point_req_local += rows
-        if error is None:
-            self.stats.write_ok += requests
-            self.recent.add(database, points)
-        elif isinstance(error, OutcomeUnknown):
-            self.stats.write_timeout += requests
-        else:
-            self.stats.write_error += requests
-
-    def error_of(self, stored: Stored) -> BaseException | None:
-        """The error for the client when every future of ``store_locally`` is done; None when all points are stored.
-
-        Points in a shard that was moved away meanwhile may be removed before its new owner has taken them over. Call it
-        on the event loop.
-        """
-        failures: list[BaseException] = []
-        for shard_id, future in stored:
-            error = future.exception()
-            if error is None and self._local.is_former_owner(shard_id):
-                error = OutcomeUnknown(self._node.shards.not_owner(shard_id).message)
-            if error is not None:
-                failures.append(only_owner_failure(error, shard_id))
-        return _combined_error(failures, len(stored)) if failures else None
+            if error is None:
+                self.stats.write_ok += requests
+                self.recent.add(database, points)
+            else:
+                self.stats.write_timeout += requests
+        if error is not None:
+            raise OutcomeUnknown(error)
+        return Together.STORED
 
     async def finish(self) -> None:
         """Wait for the owners that are still storing although the client has its answer."""
@@ -288,44 +219,30 @@ class PointsWriter:
         ``newest_version``: the greatest version of the rows, where each has its own; None where the write gets one.
         ``has_keys``: the values have the keys under which they are stored, as in a backup. ``keep_expired``: store
         points that the retention policy is about to delete, too. ``is_all_or_nothing``: store nothing if a point is
-        dropped, because the caller sends the points again, and those without a timestamp would then be stored twice.
+        dropped.
         """
         policy = self._policy(database, policy_name)
         if consistency is None and policy.consistency is not None:
             consistency = Consistency(policy.consistency)
         points = self._sendable(points)
-        is_dense = type(points) is not Samples and 0 < len(points) <= _DENSE_TABLES
         policy, points, dropped = await self._storable(
-            database,
-            policy,
-            points,
-            is_dense,
-            is_new=newest_version is None,
-            is_copy=has_keys,
-            keep_expired=keep_expired,
+            database, policy, points, is_new=newest_version is None, is_copy=has_keys, keep_expired=keep_expired
         )
         if not points or (dropped and is_all_or_nothing):
             return dropped
-        rows = count_rows(points) // (_DENSE_ROWS if is_dense else 1)
-        by_shard = await run_or_offload(rows, split_by_shard, points, policy.shard_groups, may_join=self._is_upgraded)
         version = await self.clock.next_reserved() if newest_version is None else newest_version
-        outcomes = await asyncio.gather(
-            *(
-                self._store_shard(
-                    shard_key(database, policy, shard.id),
-                    shard,
-                    _batch(version, parts),
-                    consistency,
-                    is_new=newest_version is None,
-                )
-                for shard, parts in by_shard
-            ),
-            self._propagated.propagate([shard.id for shard, _ in by_shard]),
-            return_exceptions=True,
-        )
-        failures = [outcome for outcome in outcomes if isinstance(outcome, BaseException)]
-        if failures:
-            raise _combined_error(failures, len(by_shard))
+        if _is_small(points):
+            parts = self._split(database, policy, points, version)
+        else:
+            parts = await asyncio.to_thread(self._split, database, policy, points, version)
+        shard_ids = [part.key.shard_id for part in parts]
+        storing = self._replicas.store(parts, consistency, is_new=newest_version is None)
+        if self._propagated.has_all(shard_ids):
+            await storing
+        else:
+            error, _ = await asyncio.gather(storing, self._propagated.propagate(shard_ids), return_exceptions=True)
+            if error is not None:
+                raise error
         if newest_version is None and policy.subscriptions and self._forward is not None:
             self._forward(database, policy.name, points)
         return dropped
@@ -337,7 +254,6 @@ class PointsWriter:
         database: str,
         policy: RetentionPolicy,
         points: Sequence[Points],
-        is_dense: bool,
         *,
         is_new: bool,
         is_copy: bool,
@@ -345,7 +261,7 @@ class PointsWriter:
     ) -> tuple[RetentionPolicy, Sequence[Points], list[DroppedPoints]]:
         """Create shard groups and fields. Return the updated policy, the points to store, and the dropped points."""
         dropped: list[DroppedPoints] = []
-        is_quick = is_dense or type(points) is Samples
+        is_quick = bool(points) and (type(points) is Samples or _has_few_columns(points))
         is_ready = is_quick and self._is_covered(points, policy, self._node.clock.now_ns())
         if not is_ready:
             if not keep_expired:
@@ -365,7 +281,7 @@ class PointsWriter:
 
     def _is_covered(self, points: Sequence[Points], policy: RetentionPolicy, now_ns: int) -> bool:
         """Whether the metadata covers every row as it is: field types, shard groups and retention."""
-        return self._checked.have_first_types(points, policy) and is_covered(points, policy, now_ns)
+        return have_first_types(points, policy) and is_covered(points, policy, now_ns)
 
     @property
     def _is_upgraded(self) -> bool:
@@ -374,9 +290,6 @@ class PointsWriter:
 
     def _sendable(self, points: Sequence[Points]) -> Sequence[Points]:
         return points if self._is_upgraded or type(points) is not Samples else list(points)
-
-    def _encode(self, batch: Batch) -> bytes:
-        return encode_batch(batch, may_pack=self._is_upgraded)
 
     def _policy(self, database: str, policy_name: str) -> RetentionPolicy:
         state = self._node.metadata.state
@@ -429,42 +342,98 @@ class PointsWriter:
 
     # --- storing at the owners
 
+    def _split(
+        self, database: str, policy: RetentionPolicy, points: Sequence[Points], version: int
+    ) -> list[ShardWrite]:
+        """Return the encoded batch of each shard. New series of local shards get their IDs before the timeout runs."""
+        store, own, is_upgraded = self._storage.opened, self._node.data_id, self._is_upgraded
+        parts = []
+        for shard, own_points in split_by_shard(points, policy.shard_groups, may_join=is_upgraded):
+            key, batch = shard_key(database, policy, shard.id), _batch(version, own_points)
+            if store is not None and own in shard.owners:
+                store.number_series(key, batch.points)
+            parts.append(ShardWrite(key, shard, batch, encode_batch(batch, may_pack=is_upgraded)))
+        return parts
+
     async def receive(
         self, shard_id: int, encoded: bytes, metadata_index: int, floor: int = 0, hint: int | None = None
     ) -> None:
-        """Store a batch that another coordinator sent to this node as an owner; durable on return.
+        """Store one batch as ``receive_all`` does, and raise its error.
 
-        ``hint``: the owner that missed the batch; this node then writes a hint for it and does not store the points.
-        ``floor``: the lowest version the batch may have; 0 for a batch that keeps the version it had before. Raises
-        VersionBehind where it is lower: nothing is stored then, and the replica is not suspect, as the sender sends the
-        batch again.
-
-        The sender's metadata may be newer than ours: its index says how far to wait. Raises ShardUnavailable where that
-        takes too long, and NotOwner where this node neither owns nor receives the shard: then the sender's metadata are
-        the older.
+        ``hint``: the owner that is missing the batch. This node then writes a hint and does not store the points.
         """
+        if hint is None:
+            (error,) = await self.receive_all([ShardBatch(shard_id, encoded, True)], metadata_index, floor)
+            if error is not None:
+                raise error
+            return
+        await self._catch_up(metadata_index)
+        key = key_of(self._place(shard_id))
+        version = (await asyncio.to_thread(decode_batch, encoded)).version
+        self.clock.observe(version)
+        if not self._handoff.is_open:
+            raise Unavailable("this node keeps no hints")
+        await self._handoff.add_hint(hint, key, encoded)
+        await self.clock.keep(version)
+
+    async def receive_all(self, batches: Sequence[ShardBatch], metadata_index: int, floor: int) -> Results:
+        """Store the batches that another coordinator sent to this node as an owner, and return the result of each.
+
+        ``floor`` is the lowest version of a batch with ``check_version``. An older batch fails with VersionBehind, and
+        the replica is not marked as suspect, because the sender retries. A batch fails with NotOwner if this node
+        neither owns nor receives its shard.
+
+        Raises ShardUnavailable if this node's metadata does not reach the sender's ``metadata_index`` in time.
+        """
+        await self._catch_up(metadata_index)
+        if sum([len(one.encoded) for one in batches]) <= _MAX_INLINE_DECODE_BYTES:
+            decoded = self._decode_all(batches, floor)
+        else:
+            decoded = await asyncio.to_thread(self._decode_all, batches, floor)
+        accepted = [one for one in decoded if isinstance(one, LocalBatch)]
+        stored: Results = []
+        if accepted:
+            newest = max([one.batch.version for one in accepted])
+            self.clock.observe(newest)
+            response: asyncio.Future[Results] = asyncio.get_running_loop().create_future()
+            self._local.store(accepted, lambda results: None if response.done() else response.set_result(results))
+            stored = await response
+            await self.clock.keep(newest)
+        results = iter(stored)
+        return [next(results) if isinstance(one, LocalBatch) else one for one in decoded]
+
+    async def _catch_up(self, metadata_index: int) -> None:
         node = self._node
         self._storage.require()
-        await reach_index(node, metadata_index, node.config.cluster.shard_writer_timeout_s / 2)
+        if node.metadata.state.index < metadata_index:
+            await reach_index(node, metadata_index, node.config.cluster.shard_writer_timeout_s / 2)
         self._forget_dropped_shards()
-        place = node.shards.get(shard_id)
+
+    def _place(self, shard_id: int) -> ShardPlace:
+        place = self._node.shards.get(shard_id)
         if place is None:
-            raise Unavailable(f"shard {shard_id} is not in this node's metadata (index {node.metadata.state.index})")
-        if hint is None and node.data_id not in lookups.write_targets(place.shard):
-            raise node.shards.not_owner(shard_id)
-        key = key_of(place)
-        batch = await run_or_offload(len(encoded) // _ROW_BYTES, self._decode, encoded, key if hint is None else None)
-        if batch.version < floor:
-            behind_s, seen = (self.clock.last - batch.version) / 1e9, self.clock.last
-            raise VersionBehind(f"data node {node.data_id} has seen versions newer by {behind_s:.1f}s", seen)
-        self.clock.observe(batch.version)
-        if hint is None:
-            await self._local.store(key, batch, encoded)
-        elif self._handoff.is_open:
-            await self._handoff.add_hint(hint, key, encoded)
-        else:
-            raise Unavailable("this node keeps no hints")
-        await self.clock.keep(batch.version)
+            index = self._node.metadata.state.index
+            raise Unavailable(f"shard {shard_id} is not in this node's metadata (index {index})")
+        return place
+
+    def _decode_all(self, batches: Sequence[ShardBatch], floor: int) -> list[LocalBatch | DSDBError]:
+        """Check and decode batches, and assign IDs to their new series. Any thread may call this."""
+        node, store = self._node, self._storage.require()
+        decoded: list[LocalBatch | DSDBError] = []
+        for one in batches:
+            try:
+                place = self._place(one.shard_id)
+                if node.data_id not in lookups.write_targets(place.shard):
+                    raise node.shards.not_owner(one.shard_id)
+                key, batch = key_of(place), decode_batch(one.encoded)
+                if one.check_version and batch.version < floor:
+                    behind_s, seen = (self.clock.last - batch.version) / 1e9, self.clock.last
+                    raise VersionBehind(f"data node {node.data_id} has seen versions newer by {behind_s:.1f}s", seen)
+                store.number_series(key, batch.points)
+                decoded.append(LocalBatch(key, batch, one.encoded))
+            except DSDBError as error:
+                decoded.append(error.with_traceback(None))
+        return decoded
 
     def _forget_dropped_shards(self) -> None:
         live = self._node.shards.all()
@@ -473,31 +442,15 @@ class PointsWriter:
             self._local.opened_shards &= live.keys()
             self._propagated.retain(live.keys())
 
-    async def _store_shard(
-        self, key: ShardKey, shard: Shard, batch: Batch, consistency: Consistency | None, *, is_new: bool
-    ) -> None:
-        encoded = await run_or_offload(count_rows(batch.points), self._prepare, key, shard, batch)
-        await self._replicas.store(key, shard, batch, encoded, consistency, is_new=is_new)
 
-    def _prepare(self, key: ShardKey, shard: Shard, batch: Batch) -> bytes:
-        """Encode a batch; where this node stores it, too, its new series get their numbers before the time-out runs."""
-        store = self._storage.opened
-        if store is not None and self._node.data_id in shard.owners:
-            store.number_series(key, batch.points)
-        return self._encode(batch)
-
-    def _decode(self, encoded: bytes, key: ShardKey | None) -> Batch:
-        """Decode a batch and number its new series; ``key``: the shard in which this node stores it."""
-        batch = decode_batch(encoded)
-        if key is not None:
-            self._storage.require().number_series(key, batch.points)
-        return batch
+def _has_few_columns(tables: Sequence[Points]) -> bool:
+    return len(tables) <= _MAX_INLINE_COLUMNS and sum([len(part.fields) for part in tables]) <= _MAX_INLINE_COLUMNS
 
 
-def _is_replicated(policy: RetentionPolicy) -> bool:
-    """Whether the newest shards have several owners each; then those of most writes do."""
-    newest = policy.shard_groups[-1].shards if policy.shard_groups else ()
-    return bool(newest) and all(len(shard.owners) > 1 for shard in newest)
+def _is_small(points: Sequence[Points]) -> bool:
+    if type(points) is Samples:
+        return len(points.time_ns) <= _MAX_INLINE_SAMPLES
+    return len(points) <= _MAX_INLINE_TABLES and count_rows(points) <= _MAX_INLINE_ROWS and _has_few_columns(points)
 
 
 def _batch(version: int, parts: Sequence[Points]) -> Batch:
@@ -505,26 +458,3 @@ def _batch(version: int, parts: Sequence[Points]) -> Batch:
     if type(parts) is Samples:
         return Batch(version, parts)
     return Batch(max(part.newest_version(version) for part in parts), tuple(parts))
-
-
-def _forward(forward: Forward, database: str, policy: str, points: Sequence[Points], stored: Future[None]) -> None:
-    """Pass on points to subscriptions once their batch is stored; called on the thread of the log."""
-    if not stored.cancelled() and stored.exception() is None:
-        forward(database, policy, points)
-
-
-def _combined_error(failures: Sequence[BaseException], shards: int) -> BaseException:
-    """One error for several shards: unknown as soon as a shard was stored or may have been."""
-    first = failures[0]
-    if shards == 1 or (len(failures) == shards and all(_stored_nothing(failure) for failure in failures)):
-        return first
-    if isinstance(first, DSDBError):
-        return OutcomeUnknown(
-            f"write not confirmed: {len(failures)} of {shards} shards failed, writing the points again is harmless: "
-            f"{first.message}"
-        )
-    return first
-
-
-def _stored_nothing(failure: BaseException) -> bool:
-    return isinstance(failure, Unavailable | RequestError)

@@ -1,38 +1,43 @@
-"""Stores one batch at every owner of its shard: sends it, counts the answers, answers the client, writes hints."""
+"""Stores the batches of a write at the owners of their shards: sends them, counts the responses and writes hints.
+
+A single node takes the same path as a cluster. The usual case, in which every owner confirms the first attempt, runs in
+callbacks. Only retries and hints need tasks.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import time
-from typing import TYPE_CHECKING
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 import structlog
 from msgspec.structs import replace
 
-from dsdbd import limits
-from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.coordinator.writes.consistency import (
     AckCount,
     Consistency,
     Verdict,
-    only_owner_failure,
+    combined_error,
     remote_hint_counts,
     required_acks,
     timeout_message,
     waits_for_all_owners,
 )
 from dsdbd.coordinator.writes.hint_writer import HintWriter
-from dsdbd.coordinator.writes.local_writer import SLOW_STORE_S, LocalWriter
+from dsdbd.coordinator.writes.local_writer import SLOW_STORE_S, LocalBatch, LocalWriter, Results
+from dsdbd.coordinator.writes.remote_writer import RemoteWriter, ShardBatch
 from dsdbd.coordinator.writes.replicated_batch import ReplicatedBatch
-from dsdbd.errors import DSDBError, NotOwner, OutcomeUnknown, RequestError, ShardUnavailable, Unavailable, VersionBehind
+from dsdbd.errors import DSDBError, NotOwner, OutcomeUnknown, RequestError, ShardUnavailable, VersionBehind
 from dsdbd.meta.state import lookups
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.model.samples import count_rows
-from dsdbd.system.memory_budget import Share
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine, Sequence
+
     from dsdbd.cluster.clocks.version_clock import VersionClock
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.cluster.membership.failure_detector import FailureDetector
@@ -76,6 +81,15 @@ class WriteStats(msgspec.Struct):
         }
 
 
+class ShardWrite(NamedTuple):
+    """The part of a write that belongs to one shard."""
+
+    key: ShardKey
+    shard: Shard
+    batch: Batch
+    encoded: bytes
+
+
 class ReplicaWriter:
     """Stores batches at the owners of shards; one per node, used on the event loop."""
 
@@ -89,85 +103,120 @@ class ReplicaWriter:
     ) -> None:
         self._node = node
         self._clock = clock
-        self._handoff = handoff
         self._local = local
+        self._remote = RemoteWriter(node, detector, handoff)
         self._hints = HintWriter(node, detector, handoff)
         self.stats = WriteStats()
         self._background: set[asyncio.Task[None]] = set()
-        self._in_flight_bytes = ByteBudget(limits.MAX_REPLICATION_BYTES_HELD, "points on their way to other owners")
-        self._in_flight_bytes.fit_into(node.memory, Share.REQUESTS)
         self._in_flight: set[ReplicatedBatch] = set()
         """Batches that some owner misses and has no hint for yet."""
         self._slow_owners: dict[int, int] = {}
         """Owners that a write stopped waiting for, each with the number of batches it still has to answer."""
 
-    async def store(
-        self,
-        key: ShardKey,
-        shard: Shard,
-        batch: Batch,
-        encoded: bytes,
-        consistency: Consistency | None,
-        *,
-        is_new: bool,
-    ) -> None:
-        """Store one batch at every owner; returns as soon as enough of them have confirmed.
+    async def store(self, parts: Sequence[ShardWrite], consistency: Consistency | None, *, is_new: bool) -> None:
+        """Store each batch at every owner of its shard, and return as soon as enough owners have confirmed.
 
-        Where ``waits_for_all_owners`` says so the others have answered, too, except slow ones: a query through any node
-        that is up finds the points.
+        If ``waits_for_all_owners``, the remaining owners have also responded, except slow ones, so a query through any
+        node that is up finds the points. An owner that fails while another owner has the batch gets a hint. Nodes that
+        are receiving a copy of the shard get the batch once the outcome is decided, and are not counted.
 
-        ``is_new``: its version was given for it just now; it gets another one where an owner has seen far newer ones.
-        An owner that fails while another one has the batch gets it later, from its hint queue. Nodes that are receiving
-        a copy of the shard get the batch once the outcome is decided, and are not counted. Raises Unavailable or
-        RequestError (nothing stored), OutcomeUnknown.
+        ``is_new``: the version was assigned just now, and is raised if an owner has seen far newer versions. Raises
+        Unavailable or RequestError if nothing was stored, and otherwise OutcomeUnknown.
         """
-        if self._node.data_id is not None and shard.owners == (self._node.data_id,) and not shard.incoming:
-            try:
-                await self._store_at_only_owner(key, batch, encoded)
-            except NotOwner:
-                # The shard moved on while the batch was on its way to the log.
-                place = self._node.shards.get(key.shard_id)
-                if place is None:
-                    raise
-                shard = place.shard
-            else:
-                return
-        if not shard.owners:
-            raise ShardUnavailable(f"shard {key.shard_id} has no owner; add a data node")
-        hints_count = consistency is Consistency.ANY and self._hints.is_durable()
-        count = AckCount(len(shard.owners), required_acks(consistency, len(shard.owners)), hints_count=hints_count)
-        count.remote_hint_counts = remote_hint_counts(consistency, len(shard.owners))
-        writers = lookups.write_targets(shard)
-        decided = asyncio.get_running_loop().create_future()
-        write = ReplicatedBatch(key, batch, encoded, count, decided, set(shard.owners), is_new)
-        if waits_for_all_owners(consistency):
-            write.waiting_for = set(shard.owners) - self._slow_owners.keys()
-        write.tasks += [asyncio.create_task(self._store_and_count(owner, write)) for owner in shard.owners]
-        receivers = [asyncio.create_task(self._store_at_receiver(node, write)) for node in writers[len(shard.owners) :]]
-        self._in_flight.add(write)
-        self._run_in_background(asyncio.create_task(self._finish_write(write, receivers)))
-        await self._wait_for_outcome(write)
+        loop = asyncio.get_running_loop()
+        ready: asyncio.Future[None] = loop.create_future()
+        owned = [part for part in parts if part.shard.owners]
+        undecided = len(owned)
 
-    async def _wait_for_outcome(self, write: ReplicatedBatch) -> None:
-        """Return when the write is confirmed; raises what the client is told otherwise."""
-        count = write.count
+        def on_decided() -> None:
+            nonlocal undecided
+            undecided -= 1
+            if not undecided and not ready.done():
+                ready.set_result(None)
+
+        writes = [self._begin(part, consistency, on_decided, is_new=is_new) for part in owned]
         timeout_s = self._node.config.cluster.write_timeout_s
-        slow_timer = asyncio.get_running_loop().call_later(
-            min(_SLOW_OWNER_TIMEOUT_S, timeout_s / 2), self._stop_waiting_for_slow, write
+        if writes:
+            self._send_to_owners(writes)
+            await self._wait(ready, writes, timeout_s)
+        failures = [
+            OutcomeUnknown(timeout_message(write.key.shard_id, timeout_s, write.count.confirmed, write.count.required))
+            if verdict is Verdict.PENDING
+            else write.count.failure(write.key.shard_id)
+            for write in writes
+            if (verdict := write.count.verdict()) is not Verdict.STORED
+        ]
+        if len(owned) < len(parts):
+            orphans = [part.key.shard_id for part in parts if not part.shard.owners]
+            failures += [ShardUnavailable(f"shard {one} has no owner; add a data node") for one in orphans]
+        if failures:
+            raise combined_error(failures, len(parts))
+
+    def _begin(
+        self, part: ShardWrite, consistency: Consistency | None, on_decided: Callable[[], None], *, is_new: bool
+    ) -> ReplicatedBatch:
+        key, shard, batch, encoded = part
+        owners = len(shard.owners)
+        takes_hints = shard.owners != (self._node.data_id,) or bool(shard.incoming)
+        hints_count = consistency is Consistency.ANY and takes_hints and self._hints.is_durable()
+        count = AckCount(owners, required_acks(consistency, owners), hints_count=hints_count)
+        count.remote_hint_counts = remote_hint_counts(consistency, owners)
+        decided = asyncio.get_running_loop().create_future()
+        # The metrics that nodes store about themselves are not counted as points of clients.
+        rows = 0 if key.database == self._node.config.monitor.store_database else count_rows(batch.points)
+        write = ReplicatedBatch(
+            key, batch, encoded, count, decided, set(shard.owners), is_new, on_decided, rows, takes_hints, owners
         )
+        if waits_for_all_owners(consistency):
+            write.waiting_for = write.sent_to - self._slow_owners.keys()
+        if shard.incoming:
+            receivers = lookups.write_targets(shard)[owners:]
+            write.receivers = [asyncio.create_task(self._store_at_receiver(node, write)) for node in receivers]
+        self._in_flight.add(write)
+        return write
+
+    def _send_to_owners(self, writes: Sequence[ReplicatedBatch]) -> None:
+        """Make the first attempt at every owner, with all batches for that owner together."""
+        by_owner: dict[int, list[tuple[ReplicatedBatch, ShardBatch]]] = {}
+        for write in writes:
+            pair = write, ShardBatch(write.key.shard_id, write.encoded, write.is_new)
+            for owner in write.sent_to:
+                by_owner.setdefault(owner, []).append(pair)
+        for owner, pairs in by_owner.items():
+            self._send(owner, pairs, partial(self._count_first_results, owner, pairs))
+
+    async def _wait(self, ready: asyncio.Future[None], writes: Sequence[ReplicatedBatch], timeout_s: float) -> None:
+        """Wait until all batches are decided, or until the timeout."""
+        loop, slow_s = asyncio.get_running_loop(), min(_SLOW_OWNER_TIMEOUT_S, timeout_s / 2)
+
+        def on_timeout() -> None:
+            if not ready.done():
+                ready.set_result(None)
+
+        def on_slow() -> None:
+            timers.append(loop.call_later(timeout_s - slow_s, on_timeout))
+            for write in writes:
+                self._stop_waiting_for_slow(write)
+
+        timers = [loop.call_later(slow_s, on_slow)]
         try:
-            await asyncio.wait_for(asyncio.shield(write.decided), timeout_s)
-        except TimeoutError:
-            # The last answer may have come while this task waited for its turn.
-            if count.verdict() is Verdict.PENDING:
-                raise OutcomeUnknown(
-                    timeout_message(write.key.shard_id, timeout_s, count.confirmed, count.required)
-                ) from None
+            await ready
         finally:
-            slow_timer.cancel()
-            write.client_waits = False
-        if count.verdict() is not Verdict.STORED:
-            raise count.failure(write.key.shard_id)
+            for timer in timers:
+                timer.cancel()
+            for write in writes:
+                write.client_waits = False
+
+    def _count_first_results(
+        self, owner: int, pairs: Sequence[tuple[ReplicatedBatch, ShardBatch]], results: Results
+    ) -> None:
+        for (write, _), result in zip(pairs, results, strict=True):
+            if result is None and not write.revision:
+                write.version_checked.add(owner)
+                write.confirm(owner)
+                self._owner_answered(owner, write)
+            else:
+                self._run_in_background(self._store_and_count(owner, write, [result]))
 
     def may_miss_writes(self, owner: int) -> bool:
         """Whether an owner may miss a batch that is stored, for the client or soon, and that has no hint yet."""
@@ -198,35 +247,39 @@ class ReplicaWriter:
             if not self._slow_owners[owner]:
                 del self._slow_owners[owner]
         write.decide()
+        write.unanswered -= 1
+        if write.unanswered:
+            return
+        if write.receivers or (write.takes_hints and (write.missed_by or write.refused_by)):
+            self._run_in_background(self._write_hints(write))
+        else:
+            self._end(write)
+
+    def _end(self, write: ReplicatedBatch) -> None:
+        write.count.hints_written = True
+        self._in_flight.discard(write)
+        write.decide()
 
     async def finish(self) -> None:
-        """Wait for the owners that are still storing although the client has its answer."""
-        if self._background:
-            await asyncio.wait(self._background, timeout=self._node.config.cluster.write_timeout_s)
+        """Wait for the owners that are still storing although the client has its response."""
+        deadline_s = time.monotonic() + self._node.config.cluster.write_timeout_s
+        # Polled, because an event would slow down every write for the sake of one shutdown.
+        while (self._in_flight or self._background) and time.monotonic() < deadline_s:  # noqa: ASYNC110 - see above
+            await asyncio.sleep(0.005)
 
-    def _run_in_background(self, task: asyncio.Task[None]) -> None:
+    def _run_in_background(self, work: Coroutine[None, None, None]) -> None:
+        task = asyncio.create_task(work)
         self._background.add(task)
         task.add_done_callback(self._background.discard)
 
-    async def _store_at_only_owner(self, key: ShardKey, batch: Batch, encoded: bytes) -> None:
-        """Store at the only owner, this node: no answers have to be counted."""
-        timeout_s = self._node.config.cluster.write_timeout_s
-        try:
-            self._local.require_open_storage()
-            self.stats.point_req_local += self._client_rows(key, batch)
-            await asyncio.wait_for(self._local.store(key, batch, encoded), timeout_s)
-        except TimeoutError:
-            raise OutcomeUnknown(timeout_message(key.shard_id, timeout_s)) from None
-        except NotOwner:
-            raise
-        except DSDBError as error:
-            raise only_owner_failure(error, key.shard_id) from None
+    async def _store_and_count(self, owner: int, write: ReplicatedBatch, first: Results) -> None:
+        """Store at one owner, or at its successor, and count the response. Raises nothing.
 
-    async def _store_and_count(self, owner: int, write: ReplicatedBatch) -> None:
-        """Store at one owner, or at its successor, and count the answer; raises nothing."""
+        ``first``: the result of the first attempt, or empty if there was no attempt yet.
+        """
         count = write.count
         try:
-            write.confirm(await self._store_at_owner(owner, write))
+            write.confirm(await self._store_at_owner(owner, write, first))
         except RequestError as error:
             # It would refuse the batch again and again, so that a hint would be of no use.
             write.refused_by.append(owner)
@@ -253,7 +306,7 @@ class ReplicaWriter:
             count.note_unknown(OutcomeUnknown(f"owner {owner} failed: {type(error).__name__}; its log has the details"))
         self._owner_answered(owner, write)
 
-    async def _store_at_owner(self, owner: int, write: ReplicatedBatch) -> int:
+    async def _store_at_owner(self, owner: int, write: ReplicatedBatch, first: Results) -> int:
         """Store at an owner, or at its successor where the shard has moved; returns the id of that node.
 
         Raises what that node answers. An owner that hands on a shard knows of the move no later than the metadata do,
@@ -262,9 +315,13 @@ class ReplicaWriter:
         """
         moves = 0
         while True:
-            revision, check_version = write.revision, write.is_new and owner not in write.version_checked
+            revision = 0 if first else write.revision
+            check_version = write.is_new and owner not in write.version_checked
             try:
-                await self._store_at(owner, write, check_version=check_version)
+                if not first:
+                    await self._store_at(owner, write, check_version=check_version)
+                elif (result := first.pop()) is not None:
+                    raise result
             except VersionBehind as error:
                 if not check_version:
                     raise
@@ -272,10 +329,10 @@ class ReplicaWriter:
                 await self._raise_version(write, error.seen)
             except NotOwner:
                 moves += 1
-                successor = await self._new_owner(write) if moves < _MAX_OWNERS_TRIED else None
+                successor = await self._new_owner(write, owner) if moves < _MAX_OWNERS_TRIED else None
                 if successor is None:
                     raise
-                owner = successor
+                owner, write.takes_hints = successor, True
             else:
                 write.version_checked.add(owner)
                 if revision == write.revision:
@@ -288,6 +345,7 @@ class ReplicaWriter:
         Once the client has its answer the batch keeps its version: later writes must stay newer. Then enough owners
         have taken it, or none could confirm it. Raises Unavailable where this node may give no version.
         """
+        write.version_lock = write.version_lock or asyncio.Lock()
         async with write.version_lock:
             if not write.may_replace_version() or write.batch.version > seen:
                 return
@@ -297,12 +355,14 @@ class ReplicaWriter:
             if write.may_replace_version():
                 ahead_s = (batch.version - write.batch.version) / 1e9
                 log.info("write re-versioned: a replica has newer timestamps", ahead_s=ahead_s)
-                resend_to = write.replace_version(batch, encoded)
-                write.tasks += [asyncio.create_task(self._store_and_count(owner, write)) for owner in resend_to]
+                for owner in write.replace_version(batch, encoded):
+                    write.unanswered += 1
+                    self._run_in_background(self._store_and_count(owner, write, []))
 
-    async def _new_owner(self, write: ReplicatedBatch) -> int | None:
-        """An owner in the newest metadata that the batch was not sent to yet; None where there is no other."""
-        await self._node.metadata.barrier(_REFRESH_TIMEOUT_S)
+    async def _new_owner(self, write: ReplicatedBatch, former: int) -> int | None:
+        """Return an owner in the newest metadata that has not been sent the batch yet, or None."""
+        if former != self._node.data_id:
+            await self._node.metadata.barrier(_REFRESH_TIMEOUT_S)
         place = self._node.shards.get(write.key.shard_id)
         if place is None:
             return None
@@ -331,51 +391,40 @@ class ReplicaWriter:
 
         ``check_version``: another node is to refuse a version that is far below the newest it has seen (VersionBehind).
         """
-        node = self._node
-        rows = self._client_rows(write.key, write.batch) if owner not in write.version_checked else 0
-        if owner == node.data_id:
-            self._local.require_open_storage()
-            self.stats.point_req_local += rows
-            await self._local.store(write.key, write.batch, write.encoded)
-            return
-        peer = lookups.data_node(node.metadata.state, owner)
-        if peer is None:
-            raise Unavailable(f"data node {owner} is not registered")
-        self.stats.point_req_remote += rows
-        path = f"/internal/shards/{write.key.shard_id}?index={node.metadata.state.index}"
-        with self._in_flight_bytes.held() as hold:
-            hold.grow(len(write.encoded))
-            await node.peers.call(
-                peer.tcp_addr,
-                "POST",
-                path + "&new=1" if check_version else path,
-                write.encoded,
-                timeout_s=node.config.cluster.shard_writer_timeout_s,
-                digest=write.digest,
-            )
-        self._handoff.wake(owner)
+        response: asyncio.Future[Results] = asyncio.get_running_loop().create_future()
+        pair = write, ShardBatch(write.key.shard_id, write.encoded, check_version)
+        self._send(owner, [pair], lambda results: None if response.done() else response.set_result(results))
+        (error,) = await response
+        if error is not None:
+            raise error
 
-    def _client_rows(self, key: ShardKey, batch: Batch) -> int:
-        """How many rows of a batch count as points of clients: none that nodes store about themselves."""
-        return 0 if key.database == self._node.config.monitor.store_database else count_rows(batch.points)
+    def _send(
+        self, owner: int, pairs: Sequence[tuple[ReplicatedBatch, ShardBatch]], done: Callable[[Results], None]
+    ) -> None:
+        """Pass batches to the local store or to another node, and call ``done`` after this method has returned."""
+        rows = sum([write.rows for write, _ in pairs if owner not in write.version_checked])
+        try:
+            if owner == self._node.data_id:
+                self._local.store([LocalBatch(write.key, write.batch, write.encoded) for write, _ in pairs], done)
+                self.stats.point_req_local += rows
+            else:
+                self._remote.store(owner, [batch for _, batch in pairs], done)
+                self.stats.point_req_remote += rows
+        except DSDBError as error:
+            results: Results = [error] * len(pairs)
+            asyncio.get_running_loop().call_soon(done, results)
 
-    async def _finish_write(self, write: ReplicatedBatch, receivers: list[asyncio.Task[None]]) -> None:
-        """When every owner has answered or failed, write hints for those that may miss the batch; then for receivers.
+    async def _write_hints(self, write: ReplicatedBatch) -> None:
+        """Write hints for the owners that may be missing the batch, and then for the nodes that are receiving a copy.
 
-        A crash before the end of this leaves replicas that differ. The receivers wait for the decision, which may wait
-        for the hints of the owners.
+        A crash before this ends leaves replicas that differ. The receivers wait for the decision, which may wait for
+        the hints of the owners.
         """
         try:
-            waited_for = 0
-            while waited_for < len(write.tasks):
-                waited_for = len(write.tasks)
-                await asyncio.wait(write.tasks)
             await self._hints.write_for_owners(write)
         finally:
-            write.count.hints_written = True
-            self._in_flight.discard(write)
-            write.decide()
-        if receivers:
-            await asyncio.wait(receivers)
+            self._end(write)
+        if write.receivers:
+            await asyncio.wait(write.receivers)
             for node_id in write.missed_by_receivers:
                 await self._hints.write(node_id, write)

@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from dsdbd.cluster.rpc import signing
 from dsdbd.coordinator.writes.consistency import AckCount, Verdict
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from dsdbd.model.columns import Batch
     from dsdbd.storage import ShardKey
 
@@ -29,6 +30,9 @@ class ReplicatedBatch(msgspec.Struct, eq=False):
 
     ``waiting_for``: owners that are to answer before the client is told that enough have the batch; None where it does
     not wait for more than these. ``slow``: those that did not answer in time.
+
+    ``unanswered``: the number of attempts that are in progress. ``takes_hints``: False if the coordinator is the only
+    owner, because its hint would be no safer than its WAL. ``on_decided`` is called once, when ``decided`` is done.
     """
 
     key: ShardKey
@@ -38,25 +42,22 @@ class ReplicatedBatch(msgspec.Struct, eq=False):
     decided: asyncio.Future[None]
     sent_to: set[int]
     is_new: bool
+    on_decided: Callable[[], None]
+    rows: int
+    takes_hints: bool
+    unanswered: int
+    receivers: list[asyncio.Task[None]] = msgspec.field(default_factory=list)
     missed_by: list[int] = msgspec.field(default_factory=list)
     refused_by: list[int] = msgspec.field(default_factory=list)
     missed_by_receivers: list[int] = msgspec.field(default_factory=list)
     revision: int = 0
     confirmed_by: list[int] = msgspec.field(default_factory=list)
     version_checked: set[int] = msgspec.field(default_factory=set)
-    tasks: list[asyncio.Task[None]] = msgspec.field(default_factory=list)
     client_waits: bool = True
     waiting_for: set[int] | None = None
     slow: set[int] = msgspec.field(default_factory=set)
-    version_lock: asyncio.Lock = msgspec.field(default_factory=asyncio.Lock)
+    version_lock: asyncio.Lock | None = None
     started_s: float = msgspec.field(default_factory=time.monotonic)
-    _digest: str = ""
-
-    @property
-    def digest(self) -> str:
-        """The digest of ``encoded``, which proves the batch to each owner."""
-        self._digest = self._digest or signing.digest_of(self.encoded)
-        return self._digest
 
     def confirm(self, owner: int) -> None:
         """An owner has the batch with its present version."""
@@ -69,7 +70,7 @@ class ReplicatedBatch(msgspec.Struct, eq=False):
 
     def replace_version(self, batch: Batch, encoded: bytes) -> list[int]:
         """Replace the batch by the same with a higher version; returns the owners that need it once more."""
-        self.batch, self.encoded, self._digest = batch, encoded, ""
+        self.batch, self.encoded = batch, encoded
         self.revision += 1
         self.count.restart()
         resend_to, self.confirmed_by = self.confirmed_by, []
@@ -81,3 +82,4 @@ class ReplicatedBatch(msgspec.Struct, eq=False):
         """Answer the client, if enough is known."""
         if not self.waiting_for and self.count.verdict() is not Verdict.PENDING and not self.decided.done():
             self.decided.set_result(None)
+            self.on_decided()

@@ -16,9 +16,20 @@ from dsdbd.model.series import series_hash
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
+    import numpy.typing as npt
+
     from dsdbd.meta.state import RetentionPolicy, Shard, ShardGroup
     from dsdbd.model.columns import Bools, Int64s, Points
     from dsdbd.model.field_type import FieldType
+
+try:
+    from dsdbd.model.compiled_samples import divide_samples
+except ImportError:
+
+    def divide_samples(samples: Samples, part_of: Int64s) -> list[tuple[int, Samples]]:
+        """Return the number and the samples of each part."""
+        return list(samples.divide(part_of))
+
 
 _start = attrgetter("start_ns")
 
@@ -130,8 +141,12 @@ def _are_cut_small(parts: Sequence[Points], group_of_row: Int64s, stretches: int
 def _split_samples(samples: Samples, groups: Sequence[ShardGroup]) -> list[ShardPoints]:
     """Samples, at least one, by shard."""
     only = _only_group(*_time_range(samples.time_ns), groups)
-    if only is not None and len(only.shards) == 1:
-        return [ShardPoints(only.shards[0], samples)]
+    if only is not None:
+        if len(only.shards) == 1:
+            return [ShardPoints(only.shards[0], samples)]
+        shard_of_key = (_hashes(samples.keys) % np.uint64(len(only.shards))).view(np.int64)
+        parts = divide_samples(samples, shard_of_key[samples.key_of])
+        return [ShardPoints(only.shards[number], found) for number, found in parts]
     positions = group_positions(samples.time_ns, groups)
     used = sorted(set(positions.tolist()))
     counts = np.zeros(len(groups), np.int64)
@@ -139,10 +154,14 @@ def _split_samples(samples: Samples, groups: Sequence[ShardGroup]) -> list[Shard
     first_shard = np.cumsum(counts) - counts
     shard_of = first_shard[positions]
     if int(counts.max()) > 1:
-        hashes = np.array([series_hash(key) for key in samples.keys], np.uint64)
+        hashes = _hashes(samples.keys)
         shard_of += (hashes[samples.key_of] % counts[positions].astype(np.uint64)).astype(np.int64)
     shards = [shard for position in used for shard in groups[position].shards]
-    return [ShardPoints(shards[number], found) for number, found in samples.divide(shard_of)]
+    return [ShardPoints(shards[number], found) for number, found in divide_samples(samples, shard_of)]
+
+
+def _hashes(keys: Sequence[bytes]) -> npt.NDArray[np.uint64]:
+    return np.fromiter(map(series_hash, keys), np.uint64, len(keys))
 
 
 def _split_by_time(part: Points, starts: list[int], positions: list[int]) -> Iterator[tuple[int, Points]]:
@@ -182,9 +201,8 @@ def _times(points: Sequence[Points]) -> Int64s:
 
 def _time_range(times_ns: Int64s) -> tuple[int, int]:
     """The first and the last time."""
-    if len(times_ns) == 1:  # NumPy takes longer to begin than to compare
-        return int(times_ns[0]), int(times_ns[0])
-    return int(times_ns.min()), int(times_ns.max())
+    # ``min`` and ``max`` have five times the fixed cost.
+    return times_ns.item(times_ns.argmin()), times_ns.item(times_ns.argmax())
 
 
 def _only_group(first_ns: int, last_ns: int, groups: Sequence[ShardGroup]) -> ShardGroup | None:

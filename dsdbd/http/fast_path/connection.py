@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import time
 from email.utils import formatdate
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, cast
 
 import structlog
 from aiohttp.http import SERVER_SOFTWARE
@@ -18,7 +18,7 @@ from aiohttp.http import SERVER_SOFTWARE
 from dsdbd.coordinator.writes.consistency import client_error
 from dsdbd.errors import DSDBError
 from dsdbd.http.api.writes.handler import LINE_PROTOCOL, NO_ADDRESS
-from dsdbd.http.fast_path.request_head import HEAD_END, STARTS, RequestHead, body_bytes_after, parse_head
+from dsdbd.http.fast_path.request_head import HEAD_END, STARTS, RequestHead, parse_head
 from dsdbd.http.server.arriving_body import ArrivingBody
 from dsdbd.http.server.middleware import access_line
 from dsdbd.http.server.request_body import unpack
@@ -30,9 +30,9 @@ from dsdbd.version import INFLUXDB_VERSION, VERSION
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from dsdbd.http.api.writes.formats import BodyFormat, Target
+    from dsdbd.http.api.writes.formats import BodyFormat
     from dsdbd.http.api.writes.handler import WriteHandler
-    from dsdbd.http.fast_path.write_batching import WriteBatcher
+    from dsdbd.http.server.aiohttp_connection import AiohttpConnection
     from dsdbd.http.server.request_stats import RequestStats
 
 log = structlog.get_logger("http")
@@ -50,22 +50,18 @@ class FastPath:
 
     def __init__(
         self,
-        make_aiohttp: Callable[[], Any],
+        make_aiohttp: Callable[[], AiohttpConnection],
         handler: WriteHandler,
-        batcher: WriteBatcher,
         stats: RequestStats,
         samples: BodyFormat,
         *,
-        limit_bytes: Callable[[], int],
         log_enabled: bool,
         requires_tls: bool,
     ) -> None:
         self.make_aiohttp = make_aiohttp
         self.handler = handler
-        self.batcher = batcher
         self.stats = stats
         self.samples = samples
-        self.limit_bytes = limit_bytes
         self.log_enabled = log_enabled
         self.requires_tls = requires_tls
         self.connections: dict[FastPathConnection, None] = {}
@@ -77,12 +73,6 @@ class FastPath:
     def __call__(self) -> FastPathConnection:
         """The protocol of a new connection."""
         return FastPathConnection(self)
-
-    def accepted_sender(self, head: RequestHead, address: str) -> str | None:
-        """The sender of a write that may be stored without further checks; None for any other request."""
-        if head.headers.size_bytes > self.limit_bytes():
-            return None
-        return self.handler.accepted_sender(head.line.target, head, address)
 
     def response(self, error: BaseException | None, request_id: str) -> bytes:
         """The bytes of a response: 204, or the error."""
@@ -146,8 +136,7 @@ class FastPathConnection(asyncio.Protocol):
         self._is_stalled = False
         self._task: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._aiohttp: Any = None
-        self._aiohttp_missing_bytes: int | None = None
+        self._aiohttp: AiohttpConnection | None = None
         self._active_s = self._started_s = 0.0
         self._address = self._sender = NO_ADDRESS
         self._must_use_tls = False
@@ -240,16 +229,8 @@ class FastPathConnection(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         """Take the next bytes: of a new request, of a body, or for aiohttp."""
         if self._aiohttp is not None:
-            if self._pipelined:
-                self._pipelined += data
-            elif self._aiohttp_missing_bytes != 0 or not data.startswith(STARTS):
-                self._feed_aiohttp(data)
-            elif self._aiohttp.is_idle:
-                self._begin_or_feed(data)
-            else:
-                # After an answer aiohttp needs one more turn of the event loop. Clients of this machine are quicker.
-                self._pipelined = data
-                asyncio.get_running_loop().call_soon(self._read_held)
+            if not (data.startswith(STARTS) and self._aiohttp.can_detach and self._begin(data)):
+                self._aiohttp.data_received(data)
         elif self.busy or self._pipelined or self._is_stalled:
             # The requests that arrived before come first, and the client has to read their answers.
             self._pipelined += data
@@ -259,36 +240,26 @@ class FastPathConnection(asyncio.Protocol):
         elif self._head is not None:
             self._read_body(self._head, data)
         elif not self._begin(data):
-            self._hand_over(data)
-
-    def _read_held(self) -> None:
-        """Read what arrived before aiohttp waited for a request; it comes next if aiohttp does not wait even now."""
-        data, self._pipelined = self._pipelined, b""
-        if self._aiohttp is None:
-            return
-        if self._aiohttp.is_idle:
-            self._begin_or_feed(data)
-        else:
-            self._feed_aiohttp(data)
-
-    def _begin_or_feed(self, data: bytes) -> None:
-        if not self._begin(data):
-            self._feed_aiohttp(data)
+            assert self._transport is not None, "the data came from it"
+            self._aiohttp = self._path.make_aiohttp()
+            self._aiohttp.connection_made(self._transport)
+            self._aiohttp.data_received(data)
 
     def _begin(self, data: bytes) -> bool:
-        """Begin a request; False, with nothing done, for one that is left to aiohttp."""
+        """Start an ordinary write. Return False, without any effect, for a request that is left to aiohttp."""
         head, size = (None, 0) if self._must_use_tls else parse_head(data)
         if head is None:
             return False
-        started_s = time.monotonic()
-        sender = self._path.accepted_sender(head, self._address)
+        size_bytes = head.headers.size_bytes
+        sender = self._path.handler.accepted_sender(head.line.target, head, self._address, size_bytes)
         if sender is None:
             return False
-        self._take_back()
-        self._sender = sender
-        self._head = head
-        self._body.begin(head.headers.size_bytes)
-        self._active_s = self._started_s = started_s
+        if self._aiohttp is not None:
+            self._aiohttp.detach()
+            self._aiohttp = None
+        self._sender, self._head = sender, head
+        self._active_s = self._started_s = time.monotonic()
+        self._body.begin(size_bytes)
         self._read_body(head, data[size:])
         return True
 
@@ -302,70 +273,48 @@ class FastPathConnection(asyncio.Protocol):
         except DSDBError as error:
             self._answer(error)
             return
-        target, packed = head.line.target, head.headers.packed
-        if head.headers.has_samples:
-            storing = self._store(target, body, packed=False, body_format=self._path.samples)
-            self._task = asyncio.get_running_loop().create_task(storing)
-        elif not packed and self._path.batcher.accepts(body):
-            self._path.batcher.add(target, body, self._sender, self._answer)
+        coalescer = self._path.handler.coalescer
+        if not (head.headers.packed or head.headers.has_samples) and coalescer.accepts(body):
+            coalescer.add(head.line.target, body, self._sender, self._answer)
         else:
-            self._task = asyncio.get_running_loop().create_task(self._store(target, body, packed=packed))
+            self._task = asyncio.get_running_loop().create_task(self._store(head, body))
 
-    async def _store(
-        self, target: Target, body: bytes, *, packed: bool, body_format: BodyFormat = LINE_PROTOCOL
-    ) -> None:
+    async def _store(self, head: RequestHead, body: bytes) -> None:
+        handler = self._path.handler
         error: BaseException | None = None
         try:
-            if packed:
-                body = await self._unpacked(body)
-            await self._path.handler.store(body, target, self._sender, body_format)
-        except DSDBError as raised:
-            error = self._path.handler.explain(raised)
-        except Exception as raised:  # the client gets an answer in every case
+            if head.headers.packed:
+                limit_bytes, is_small = handler.max_body_bytes(), len(body) <= INLINE_BYTES
+                body = unpack(body, limit_bytes) if is_small else await asyncio.to_thread(unpack, body, limit_bytes)
+                self._body.hold.grow(len(body))
+            body_format = self._path.samples if head.headers.has_samples else LINE_PROTOCOL
+            await handler.store(body, head.line.target, self._sender, body_format)
+        except Exception as raised:  # the client gets a response in every case
             error = raised
         self._task = None
         self._answer(error)
-
-    async def _unpacked(self, packed: bytes) -> bytes:
-        limit_bytes = self._path.limit_bytes()
-        if len(packed) <= INLINE_BYTES:
-            body = unpack(packed, limit_bytes)
-        else:
-            body = await asyncio.to_thread(unpack, packed, limit_bytes)
-        self._body.hold.grow(len(body))
-        return body
 
     def _answer(self, error: BaseException | None) -> None:
         """Answer the write and begin the next request."""
         head = self._head
         assert head is not None, "a write has begun"
-        if error is not None and not isinstance(error, DSDBError):
+        if isinstance(error, DSDBError):
+            error = self._path.handler.explain(error)
+        elif error is not None:
             log.error("internal error in a request", method="POST", path=head.line.path_qs, exc_info=error)
-        request_id = self._request_id(head)
+        request_id = header_text(head.headers.request_id) if head.headers.request_id else new_request_id()
         response = self._path.response(error, request_id)
         self._body.release()
-        self._head = None
-        self.busy = False
-        self._send(response)
+        self._head, self.busy, self._active_s = None, False, time.monotonic()
+        transport = self._transport
+        if transport is not None and not transport.is_closing():
+            transport.write(response)
+            if self._path.stopping:
+                transport.close()
+            elif self._pipelined or self._paused:
+                asyncio.get_running_loop().call_soon(self._read_pipelined)
         status, size_bytes = (204, 0) if error is None else _outcome_of(response)
         self._record(head, status, size_bytes, request_id)
-
-    @staticmethod
-    def _request_id(head: RequestHead) -> str:
-        sent_id = head.headers.request_id
-        return header_text(sent_id) if sent_id else new_request_id()
-
-    def _send(self, response: bytes) -> None:
-        """Send a response and begin the next request."""
-        transport = self._transport
-        self._active_s = time.monotonic()
-        if transport is None or transport.is_closing():
-            return
-        transport.write(response)
-        if self._path.stopping:
-            transport.close()
-        elif self._pipelined or self._paused:
-            asyncio.get_running_loop().call_soon(self._read_pipelined)
 
     def _read_pipelined(self) -> None:
         """Read the requests that arrived before the last answer."""
@@ -404,31 +353,3 @@ class FastPathConnection(asyncio.Protocol):
                 took_s=took_s,
             )
             log.info(text)
-
-    # --- aiohttp
-
-    def _hand_over(self, data: bytes) -> None:
-        """Hand the connection over to aiohttp, beginning with this request."""
-        assert self._transport is not None, "data come from it"
-        self._aiohttp = self._path.make_aiohttp()
-        self._aiohttp.connection_made(self._transport)
-        self._aiohttp_missing_bytes = 0
-        self._feed_aiohttp(data)
-
-    def _feed_aiohttp(self, data: bytes) -> None:
-        """Give aiohttp its bytes, and count those that its request still misses; None where the end is unclear."""
-        if self._aiohttp_missing_bytes == 0:
-            self._aiohttp_missing_bytes = body_bytes_after(data)
-        elif self._aiohttp_missing_bytes is not None:
-            self._aiohttp_missing_bytes -= len(data)
-        if self._aiohttp_missing_bytes is not None and self._aiohttp_missing_bytes < 0:
-            self._aiohttp_missing_bytes = None
-        self._aiohttp.data_received(data)
-
-    def _take_back(self) -> None:
-        """Take the connection back from aiohttp, which waits for a request."""
-        if self._aiohttp is not None:
-            # Without a transport aiohttp has no connection to close.
-            self._aiohttp.transport = None
-            self._aiohttp.connection_lost(None)
-            self._aiohttp = None

@@ -170,19 +170,3 @@ def _parse_headers(lines: bytes) -> RequestHeaders | None:
         agent=RedactedText(redact(headers.get(b"user-agent", "-"))),
         authorization=headers.get(b"authorization", ""),
     )
-
-
-def body_bytes_after(data: bytes) -> int | None:
-    """How many bytes of a request's body follow after ``data``, which begins with its head; None where that is unclear.
-
-    Negative when ``data`` includes a part of the next request.
-    """
-    end = data.find(HEAD_END)
-    if end < 0:
-        return None
-    head = data[:end].lower()
-    if b"\r\ntransfer-encoding:" in head or b"\r\nupgrade:" in head or head.count(b"\r\ncontent-length:") > 1:
-        return None
-    _, _, rest = head.partition(b"\r\ncontent-length:")
-    length = rest.partition(b"\r\n")[0].strip() or b"0"
-    return int(length) - (len(data) - end - len(HEAD_END)) if length.isdigit() else None

@@ -73,6 +73,7 @@ class MembershipHandlers:
             known_at="" if prober_disk is None else node.peers.current(prober_disk.address),
             expects_leader=node.metadata.raft is not None and services.detector.expects_leader(),
             protections=services.detector.protections,
+            accepts_batch_lists=True,
         )
         return encode(answer)
 

@@ -5,17 +5,26 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
+import msgspec
+import structlog
 from aiohttp import web
 
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.statements.show_queries import own_queries
+from dsdbd.coordinator.writes.remote_writer import BATCHES_PATH, ShardBatch
+from dsdbd.decoding import msgpack_decoder
+from dsdbd.errors import DSDBError, OutcomeUnknown, RequestError
 from dsdbd.http.internal.keepalive import KEEPALIVE_S, answer_when_done, keep_alive
 from dsdbd.http.server.client_disconnect import cancel_when_gone
+from dsdbd.http.server.responses import error_body
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from dsdbd.coordinator.services import Services
+
+log = structlog.get_logger("http")
+_batches_decoder = msgpack_decoder(list[ShardBatch])
 
 
 class PointHandlers:
@@ -41,6 +50,20 @@ class PointHandlers:
             owner = int(hint) if hint.isdigit() else None
             await self._writer.receive(shard_id, body, int(index) if index.isdigit() else 0, floor, owner)
             return b""
+
+        return write
+
+    def begin_batches(self, query: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
+        """Start to store a list of batches, as ``begin_write`` does for one batch."""
+        index, floor = query.get("index", "0"), self._versions.floor()
+
+        async def write(body: bytes) -> bytes:
+            try:
+                batches = _batches_decoder.decode(body)
+            except msgspec.MsgspecError as error:
+                raise RequestError(f"the request body is not a list of batches: {error}") from error
+            results = await self._writer.receive_all(batches, int(index) if index.isdigit() else 0, floor)
+            return msgspec.msgpack.encode([_encoded_result(one) for one in results]) if any(results) else b""
 
         return write
 
@@ -84,3 +107,12 @@ class PointHandlers:
         """End a query of this node."""
         self._queries.kill(int(request.match_info["qid"]), request.query.get("user", ""))
         return web.Response(status=204)
+
+
+def _encoded_result(error: BaseException | None) -> bytes:
+    if error is None:
+        return b""
+    if not isinstance(error, DSDBError):
+        log.error("internal error in a request of another node", route=BATCHES_PATH, exc_info=error)
+        error = OutcomeUnknown("internal error; the daemon's log has the details")
+    return error_body(error)

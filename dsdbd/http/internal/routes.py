@@ -13,6 +13,7 @@ from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.rpc import signing
 from dsdbd.cluster.secrets import invitations, keyring
 from dsdbd.coordinator.writes import series_admission
+from dsdbd.coordinator.writes.remote_writer import BATCHES_PATH
 from dsdbd.errors import ForeignCluster, NodeRemoved
 from dsdbd.http.internal.backup import BackupHandlers
 from dsdbd.http.internal.losses import LossHandlers
@@ -42,6 +43,7 @@ if TYPE_CHECKING:
     """Answers a request whose body was read and whose sender is a node of the cluster."""
 
 _SHARD = re.compile(r"/internal/shards/([0-9]{1,18})(?:\?(.*))?")
+_BATCHES = re.compile(BATCHES_PATH + r"(?:\?index=([0-9]{1,18}))?")
 _FILES = "/internal/files/{token:[0-9a-f]{32}}"
 
 
@@ -78,6 +80,7 @@ class NodeApi:
             web.post("/execute", signed(metadata.execute)),
             web.post("/cluster/barrier", signed(metadata.barrier)),
             web.post("/internal/shards/{shard_id:[0-9]+}", self._write_shard),
+            web.post(BATCHES_PATH, signed(self._write_batches)),
             web.post("/internal/delete", signed(points.delete)),
             web.post("/internal/read", signed(points.read)),
             web.post("/internal/read/small", signed(points.read_small)),
@@ -119,12 +122,21 @@ class NodeApi:
     def connections(self) -> NodeConnections:
         """The connections for writes and probes of other nodes."""
         writes = NodeRoute("POST", _SHARD, "/internal/shards/{shard_id}", self._begin_write)
+        batches = NodeRoute("POST", _BATCHES, BATCHES_PATH, self._begin_batches)
         probes = NodeRoute("GET", re.compile("/cluster/pulse"), "/cluster/pulse", self._begin_probe)
-        return NodeConnections(self._signatures, (writes, probes))
+        return NodeConnections(self._signatures, (batches, writes, probes))
 
     def _begin_write(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)
         return self._points.begin_write(int(path[1]), dict(parse_qsl(path[2] or "")))
+
+    def _begin_batches(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
+        self._check_member(headers)
+        return self._points.begin_batches({"index": path[1] or "0"})
+
+    async def _write_batches(self, request: web.Request, body: bytes) -> web.StreamResponse:
+        """Store a list of batches that arrives on a connection which was handed over to aiohttp."""
+        return web.Response(body=await self._points.begin_batches(request.query)(body))
 
     def _begin_probe(self, _: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)

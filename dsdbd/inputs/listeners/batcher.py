@@ -18,7 +18,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from dsdbd.cluster.local_node import LocalNode
-    from dsdbd.inputs.intake import Decoded, Intake
+    from dsdbd.inputs.intake import Intake
+    from dsdbd.model.line_protocol.parsed import Parsed
 
 log = structlog.get_logger("input")
 _BACKOFF = Backoff(0.1, 5.0)
@@ -183,7 +184,7 @@ class Batcher:
 
     async def _write(self, messages: list[Message]) -> None:
         """Store a batch; try again as long as that may help."""
-        decoded: Decoded | None = None
+        decoded: Parsed | None = None
         failures = 0
         while True:
             try:
@@ -194,30 +195,28 @@ class Batcher:
             except DSDBError as error:
                 self.counters["batchesTxFail"] += 1
                 if isinstance(error, RequestError) and self._intake.has_database(self._destination.database):
-                    self._drop(0 if decoded is None else decoded.parsed.rows, error.message)
+                    self._drop(0 if decoded is None else decoded.rows, error.message)
                     return
                 failures += 1
                 if failures == 1:
                     log.warning("received points cannot be stored yet", listener=self._name, reason=error.message)
-                if decoded is not None:
-                    decoded = decoded._replace(stored=None)
                 await asyncio.sleep(_BACKOFF.pause_s(failures))
             except Exception:
                 log.exception("internal error, received points lost", listener=self._name)
-                self._drop(0 if decoded is None else decoded.parsed.rows, "internal error")
+                self._drop(0 if decoded is None else decoded.rows, "internal error")
                 return
             else:
                 lost = self._refusals.add_dropped(dropped)
                 self.counters["batchesTx"] += 1
-                self.counters["pointsTx"] += decoded.parsed.rows - lost
+                self.counters["pointsTx"] += decoded.rows - lost
                 self.counters["pointsDropped"] += lost
                 return
 
-    async def _decode_batch(self, messages: list[Message]) -> Decoded:
+    async def _decode_batch(self, messages: list[Message]) -> Parsed:
         size_bytes = sum(len(message.data) for message in messages)
-        decoded = await self._intake.decode(lambda _: self._decode(messages), size_bytes, self._destination)
-        refused = self._refusals.add_unreadable(decoded.parsed)
-        self.counters["pointsRx"] += decoded.parsed.rows + refused
+        decoded = await self._intake.decode(lambda: self._decode(messages), size_bytes)
+        refused = self._refusals.add_unreadable(decoded)
+        self.counters["pointsRx"] += decoded.rows + refused
         self.counters["pointsParseFail"] += refused
         return decoded
 

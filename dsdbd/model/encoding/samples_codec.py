@@ -50,6 +50,8 @@ class _WireNumbers(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
 _encoder = msgspec.msgpack.Encoder()
 _samples_decoder = msgpack_decoder(_WireSamples)
 _numbers_decoder = msgpack_decoder(_WireNumbers)
+_new_tuple = tuple.__new__
+"""Creates a named tuple in a third of the time of its constructor."""
 _TYPE_PLACES = {kind: place for place, kind in enumerate(TYPES)}
 
 
@@ -73,14 +75,15 @@ def encode_samples(samples: Samples) -> bytes:
 def decode_samples(keys: list[bytes], encoded: bytes) -> Samples:
     """The samples of these series. Raises CorruptData and ValueError where the columns do not fit together."""
     wire = _samples_decoder.decode(encoded)
-    fields = [SampledField(measurement, key, TYPES[place]) for measurement, key, place in wire.fields]
+    fields = [_new_tuple(SampledField, (measurement, key, TYPES[place])) for measurement, key, place in wire.fields]
     key_of, field_of = np.frombuffer(wire.key_of, "<i4"), np.frombuffer(wire.field_of, "<i4")
     times, words = np.frombuffer(wire.time_ns, "<i8"), np.frombuffer(wire.words, "<i8")
     texts = _texts_of(wire.text_ends, wire.texts) if wire.text_ends else NO_TEXTS
     begins = (
         np.unpackbits(np.frombuffer(wire.begins, np.uint8), count=len(times)).view(np.bool_) if wire.begins else None
     )
-    samples = Samples(keys, fields, key_of.astype(np.int32), field_of.astype(np.int32), times, words, texts, begins)
+    key_of, field_of = key_of.astype(np.int32, copy=False), field_of.astype(np.int32, copy=False)
+    samples = Samples(keys, fields, key_of, field_of, times, words, texts, begins)
     _check(samples)
     return samples
 
@@ -121,11 +124,11 @@ def _misfit() -> CorruptData:
 
 def _are_places(places: Int32s, things: Sequence[object]) -> bool:
     """Whether all numbers are places in a sequence, and each of them occurs."""
-    return (
-        bool((places >= 0).all())
-        and bool((np.bincount(places, minlength=len(things)) > 0).all())
-        and (int(places.max(initial=-1)) < len(things))
-    )
+    if not len(places):
+        return not things
+    # As unsigned numbers, negative places are too large.
+    unsigned = places.view(np.uint32)
+    return unsigned.item(unsigned.argmax()) < len(things) == np.count_nonzero(np.bincount(places))
 
 
 def _texts_as_bytes(texts: Any) -> tuple[bytes, bytes]:

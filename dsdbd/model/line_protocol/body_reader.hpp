@@ -11,7 +11,7 @@
 #include <utility>
 #include <vector>
 
-#include "series_key.hpp"
+#include "series_cache.hpp"
 
 namespace line_protocol {
 
@@ -20,10 +20,6 @@ constexpr const char* TYPE_NAMES[] = {"float", "integer", "string", "boolean"};
 // A field has so many numbers: its own, and one for each type.
 constexpr uint32_t TYPES = UNKNOWN + 1;
 
-template <typename Value>
-using Table = std::unordered_map<string_view, Value, Hash>;
-
-struct Measurement;
 using FieldName = std::pair<const Measurement*, string_view>;
 struct FieldNameHash {
     size_t operator()(const FieldName& name) const {
@@ -50,7 +46,7 @@ struct Field {
     Field* of_type[UNKNOWN] = {};
     Part* alone = nullptr;
     bool is_time = name == "time";
-    // In a table of samples.
+    // Among the fields of the samples, or the columns of a table.
     int32_t place = -1;
 };
 
@@ -77,14 +73,10 @@ struct Measurement {
     Part* last = nullptr;
 };
 
-// `tags`: how many; `tag_keys`: hash of their names. `has_tag_time`: a tag has the reserved name. `number`: among all
-// series with rows, -1 before the first one; `place`: among those of the measurement.
+// `number`: among all series with rows, -1 before the first row. `place`: among the series of the measurement.
 struct Series {
     Measurement* measurement;
-    string_view key;
-    size_t tags;
-    uint64_t tag_keys;
-    bool has_tag_time;
+    KnownSeries* known;
     int32_t number = -1, place = -1;
 };
 
@@ -107,9 +99,10 @@ struct RefusedLine {
 
 class BodyReader {
 public:
-    // `body` must live as long as the reader.
-    BodyReader(string_view body, int64_t unit_ns, int64_t default_time_ns, const Limits& limits)
-        : limits_(limits), body_(body), unit_ns_(unit_ns), default_time_ns_(default_time_ns) {}
+    BodyReader(SeriesCache& cache, int64_t unit_ns, const Limits& limits)
+        : cache_(cache), limits_(limits), unit_ns_(unit_ns) {
+        cache.epoch++;
+    }
 
     // Measurements and series that have rows, in the order of the first ones.
     std::vector<Measurement*> measurements;
@@ -124,32 +117,30 @@ public:
     // Lines that are not line protocol, and well-formed ones that are dropped; of both only the first.
     std::vector<RefusedLine> errors, conflicts;
     int64_t error_count = 0, conflict_count = 0;
-    // For the joined bodies after the first one: the number of their first line, and their default time.
-    std::vector<std::pair<int64_t, int64_t>> later;
     // With more parts, or fields in them, or sets of tag keys than allowed, reading has stopped.
     bool has_too_many_parts() const {
         return std::max(parts.size(), tag_sets_.size()) > limits_.parts ||
                std::max(part_fields.size(), tag_keys_) > limits_.columns;
     }
 
-    void read() {
+    // Adds the rows of a body, which must live as long as the reader.
+    void read(string_view body, int64_t default_time_ns) {
+        body_ = body;
+        default_time_ns_ = default_time_ns;
         const char *at = body_.data(), *const size = at + body_.size();
-        auto next_body = later.begin();
+        if (words.empty()) words.reserve(std::min<size_t>(body.size() / 16, 1 << 17));
+        const char* backslash = find(at, size, '\\');
         for (int64_t number = 1; at < size && !has_too_many_parts(); number++) {
             const char* end = find(at, size, '\n');
             while (at < end && is_blank(*at)) at++;
-            const int64_t first = number;
-            for (; next_body != later.end() && next_body->first <= first; next_body++)
-                default_time_ns_ = next_body->second;
-            const bool is_comment = at < end && *at == '#';
-            if (!is_comment && (find(at, end, '"') < end || find(at, end, '\\') < end)) {
+            if (backslash < at) backslash = find(at, size, '\\');
+            // A valid line without a backslash ends at its first newline, so it does not need `line_end`.
+            if (at < end && *at != '#' && (backslash < end || !read_line(number, at, end, false))) {
                 end = line_end(at);
+                read_line(number, at, end, true);
                 number += std::count(at, end, '\n');
             }
-            const char* const next = end + (end < size);
-            if (at < end && end[-1] == '\r') end--;
-            if (at < end && !is_comment) read_line(first, at, end);
-            at = next;
+            at = end + (end < size);
         }
     }
 
@@ -175,67 +166,61 @@ private:
         return size;
     }
 
-    void read_line(int64_t number, const char* at, const char* end) {
+    // Returns false, and counts nothing, for a syntax error in a line whose end is not `is_final`.
+    bool read_line(int64_t number, const char* at, const char* end, bool is_final) {
+        if (end[-1] == '\r' && --end == at) return true;
         RefusedLine refused{number, string_view(at, end - at)};
         int64_t time_ns = default_time_ns_;
         const bool is_text = refused.line.size() <= limits_.line_bytes && (is_ascii(at, end) || is_utf8(at, end));
         Series* const series = is_text ? read_point(at, end, time_ns) : nullptr;
-        if (series && !series->has_tag_time && choose_fields()) {
+        if (!series && !is_final) return false;
+        if (series && !series->known->has_tag_time && choose_fields()) {
             add_row(*series, time_ns);
-            return;
+            return true;
         }
         if (series) {
             refused.measurement = series->measurement->name;
-            refused.reason = series->has_tag_time ? TAG_TIME : FIELD_TIME;
+            refused.reason = series->known->has_tag_time ? TAG_TIME : FIELD_TIME;
         }
         (series ? conflict_count : error_count)++;
         auto& kept = series ? conflicts : errors;
         if (kept.size() < limits_.reported_lines) kept.push_back(refused);
+        return true;
     }
 
     // Reads the fields into `cells_`; null for a line that is not line protocol.
     Series* read_point(const char* at, const char* end, int64_t& time_ns) {
-        const char* space = at;
-        do space = find(space + 1, end, ' ');
-        while (space < end && space[-1] == '\\');
-        const string_view key(at, space - at);
-        if (space == end || key.size() > limits_.key_bytes) return nullptr;
-        const auto [entry, is_new] = series_by_key_.try_emplace(key, nullptr);
-        Series*& series = entry->second;
-        if (is_new) series = new_series(key);
-        for (at = space; at < end && is_blank(*at); at++) {}
-        if (!series || !read_cells(*series->measurement, key.size(), at, end)) return nullptr;
+        const KnownSeries* const written = read_series(at, end);
+        if (!written || !written->canonical) return nullptr;
+        Series* const series = series_of(*written->canonical);
+        for (at += written->key.size(); at < end && is_blank(*at); at++) {}
+        if (!read_cells(*series->measurement, written->key.size(), at, end)) return nullptr;
         return read_time(at, end, time_ns) ? series : nullptr;
     }
 
     // --- measurement and tags
 
-    // Null for a key that is not line protocol.
-    Series* new_series(string_view key) {
-        const size_t name_end = read_key(key, tags_, owned_);
-        bool is_canonical = true;
-        if (!name_end || !sort_tags(tags_, is_canonical)) return nullptr;
-        const auto is_time = [](const Tag& tag) { return tag.name == "time"; };
-        const bool has_tag_time = std::any_of(tags_.begin(), tags_.end(), is_time);
-        Series** known = nullptr;
-        if (!is_canonical) {
-            key = owned_.emplace_back(canonical_key(key, name_end, tags_));
-            known = &series_by_key_[key];
-            if (*known) return *known;
-        }
-        Measurement* const measurement = measurement_of(without_escapes(key.substr(0, name_end), ", ", owned_));
-        uint64_t tag_keys = 0;
-        for (const Tag& tag : tags_) tag_keys = Hash::mix(tag_keys ^ Hash()(tag.name));
-        Series* const series = &series_.emplace_back(Series{measurement, key, tags_.size(), tag_keys, has_tag_time});
-        if (known) *known = series;
-        return series;
+    // Returns the entry of the text before the first unescaped space; null without such a space.
+    KnownSeries* read_series(const char* at, const char* end) {
+        KnownSeries* const likely = previous_ ? previous_->next : nullptr;
+        if (likely && size_t(end - at) > likely->key.size() && at[likely->key.size()] == ' ' &&
+            !std::memcmp(at, likely->key.data(), likely->key.size()))
+            return previous_ = likely;
+        const char* space = at;
+        do space = find(space + 1, end, ' ');
+        while (space < end && space[-1] == '\\');
+        if (space == end || size_t(space - at) > limits_.key_bytes) return nullptr;
+        KnownSeries* const found = cache_.find(string_view(at, space - at));
+        if (previous_) previous_->next = found;
+        return previous_ = found;
     }
 
-    // `name` must live as long as the reader.
-    Measurement* measurement_of(string_view name) {
-        Measurement*& measurement = measurements_by_name_[name];
-        if (!measurement) measurement = &measurements_.emplace_back(Measurement{name});
-        return measurement;
+    Series* series_of(KnownSeries& known) {
+        if (known.epoch == cache_.epoch) return known.current;
+        KnownMeasurement& name = *known.measurement;
+        if (name.epoch != cache_.epoch) name.current = &measurements_.emplace_back(Measurement{name.name});
+        name.epoch = known.epoch = cache_.epoch;
+        return known.current = &series_.emplace_back(Series{name.current, &known});
     }
 
     // --- fields
@@ -384,9 +369,10 @@ private:
             one.number = int32_t(series.size());
             one.place = measurement.series++;
             series.push_back(&one);
-            const bool is_likely_new = one.tags && one.tag_keys != last_tag_keys_;
-            if (is_likely_new && tag_sets_.insert(one.tag_keys).second) tag_keys_ += one.tags;
-            last_tag_keys_ = one.tag_keys;
+            const KnownSeries& known = *one.known;
+            const bool is_likely_new = known.tags && known.tag_keys != last_tag_keys_;
+            if (is_likely_new && tag_sets_.insert(known.tag_keys).second) tag_keys_ += known.tags;
+            last_tag_keys_ = known.tag_keys;
         }
         if (!as_last_) measurement.last = &part_of_cells(measurement);
         measurement.last->rows++;
@@ -416,16 +402,18 @@ private:
     }
 
     Part*& part_of_several() {
-        std::string numbers;
-        for (const Cell& cell : cells_)
-            numbers.append(reinterpret_cast<const char*>(&cell.field->number), sizeof cell.field->number);
+        std::string numbers(cells_.size() * sizeof(uint32_t), '\0');
+        for (size_t at = 0; at < cells_.size(); at++)
+            std::memcpy(&numbers[at * sizeof(uint32_t)], &cells_[at].field->number, sizeof(uint32_t));
         return parts_by_fields_[numbers];
     }
 
     void sort_cells() {
-        std::stable_sort(cells_.begin(), cells_.end(), [](const Cell& one, const Cell& other) {
+        const auto by_field = [](const Cell& one, const Cell& other) {
             return one.field->number / TYPES < other.field->number / TYPES;
-        });
+        };
+        if (!std::is_sorted(cells_.begin(), cells_.end(), by_field))
+            std::stable_sort(cells_.begin(), cells_.end(), by_field);
         size_t count = 0;
         for (size_t at = 0; at < cells_.size(); at++) {
             const bool is_given_again =
@@ -435,12 +423,13 @@ private:
         cells_.resize(count);
     }
 
+    SeriesCache& cache_;
+    KnownSeries* previous_ = nullptr;
     const Limits limits_;
-    const string_view body_;
+    string_view body_;
     const int64_t unit_ns_;
-    int64_t default_time_ns_;
+    int64_t default_time_ns_ = 0;
     std::deque<Measurement> measurements_;
-    Table<Measurement*> measurements_by_name_;
     std::deque<Field> fields_;
     std::unordered_map<FieldName, Field*, FieldNameHash> fields_by_name_;
     uint32_t next_number_ = 0;
@@ -449,9 +438,6 @@ private:
     std::deque<Series> series_;
     // Texts that are not in the body as they are here.
     std::deque<std::string> owned_;
-    // By what the lines have in front of the fields, and by canonical key; null where that is not line protocol.
-    Table<Series*> series_by_key_;
-    std::vector<Tag> tags_;
     // Hashes of the different sets of tag keys, and how many keys are in them.
     std::unordered_set<uint64_t> tag_sets_;
     size_t tag_keys_ = 0;

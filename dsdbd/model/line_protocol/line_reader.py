@@ -16,20 +16,17 @@ _MARKS = re.compile(rb'[\\\n "=,]')
 """The only bytes that decide where a line ends."""
 
 
-def read_body(body: bytes, unit_ns: int, default_time_ns: int, later: Sequence[tuple[int, int]] = ()) -> Parsed:
-    """Read a body; ``unit_ns``: of the times in it, ``default_time_ns``: of the lines without one.
+def read_bodies(bodies: Sequence[tuple[bytes, int]], unit_ns: int, rows: list[int]) -> Parsed:
+    """Read bodies into one result, and append the number of rows of each body to ``rows``.
 
-    ``later``: for the joined bodies after the first one, the number of their first line and their default time.
+    Each body comes with the timestamp of its lines that have none. ``unit_ns`` is the unit of timestamps in the lines.
     """
     measurements: dict[str, MeasurementRows] = {}
     errors, conflicts = Refused(), Refused()
     parts = columns = tag_keys = 0
     tag_sets: set[tuple[str, ...]] = {()}
-    joined = 0
-    for number, line in numbered_lines(body):
-        while joined < len(later) and later[joined][0] <= number:
-            default_time_ns = later[joined][1]
-            joined += 1
+    counts = [0] * len(bodies)
+    for index, number, line in ((at, *line) for at, (body, _) in enumerate(bodies) for line in numbered_lines(body)):
         try:
             point = read_point(line, unit_ns)
         except LineProblem as problem:
@@ -40,11 +37,12 @@ def read_body(body: bytes, unit_ns: int, default_time_ns: int, later: Sequence[t
             reason: str | None = reserved_name("tag", name)
         else:
             found = measurements.get(name) or MeasurementRows(name)
-            time_ns = default_time_ns if point.time is None else point.time * unit_ns
+            time_ns = bodies[index][1] if point.time is None else point.time * unit_ns
             known = len(found.rows)
             reason = found.add(point.series.key(), time_ns, point.cells)
             if reason is None:
                 measurements[name] = found
+                counts[index] += 1
             if len(found.rows) > known:
                 parts += 1
                 columns += len(next(reversed(found.rows)))
@@ -59,8 +57,9 @@ def read_body(body: bytes, unit_ns: int, default_time_ns: int, later: Sequence[t
                 raise too_many_fields()
         if reason is not None:
             conflicts.add(number, line, reason)
+    rows += counts
     found_rows = measurements.values()
-    values = sum(len(names) * len(rows) for found in found_rows for names, rows in found.rows.items())
+    values = sum(len(names) * len(held) for found in found_rows for names, held in found.rows.items())
     return Parsed(
         samples_of(found_rows)
         if are_small(columns, values)

@@ -12,14 +12,12 @@ from dsdbd.model.timestamps import PRECISION_NS
 from dsdbd.text.typed_text import TextError, to_utf8
 
 try:
-    from dsdbd.model.line_protocol.compiled import read_body
+    from dsdbd.model.line_protocol.compiled import read_bodies
 except ImportError:
-    read_body = line_reader.read_body
+    read_bodies = line_reader.read_bodies
 
 _COMMENT_STRING_OR_RETURN = re.compile(rb'(?<![^\r])#[^\r]*+|"(?:\\.|[^"\\])*+"?|\r', re.DOTALL)
-_SEAM = b'#"!'
-"""A line between joined bodies: a comment, and an error if a string or an escape of the body before is still open."""
-IS_COMPILED = read_body is not line_reader.read_body
+IS_COMPILED = read_bodies is not line_reader.read_bodies
 """Whether the compiled reader was built for this interpreter; without it writes take many times the processor time."""
 
 
@@ -40,31 +38,16 @@ def parse_lines(body: bytes, *, precision: str, default_time_ns: int) -> Parsed:
     if precision not in PRECISION_NS:
         raise RequestError(f'invalid precision "{precision}" (use n, ns, u, us, µ, ms, s, m or h)')
     unit_ns = PRECISION_NS[precision]
-    return read_body(_as_text(body), unit_ns, default_time_ns - default_time_ns % unit_ns)
+    return read_bodies([(_as_text(body), default_time_ns - default_time_ns % unit_ns)], unit_ns, [])
 
 
-def parse_joined(bodies: Sequence[tuple[bytes, int]], *, unit_ns: int) -> Parsed | None:
-    """Parse many short bodies at once, each with the default time of its lines, which is not cut to the unit.
+def parse_bodies(bodies: Sequence[tuple[bytes, int]], *, unit_ns: int, rows: list[int]) -> Parsed:
+    """Parse several bodies into one result, and append the number of rows of each body to ``rows``.
 
-    None where each has to be parsed alone, because one may have lines that do not end with it. Raises as
-    ``parse_lines`` does.
+    Each body comes with the timestamp of its lines that have none, which is not truncated to the unit. Line numbers in
+    errors start at 1 in each body. Raises as ``parse_lines`` does.
     """
-    texts, later = [], []
-    number = 1
-    for body, default_time_ns in bodies:
-        text = _as_text(body)
-        later.append((number, default_time_ns))
-        texts.append(text)
-        number += text.count(b"\n") + 2
-    parsed = read_body((b"\n" + _SEAM + b"\n").join(texts), unit_ns, 0, later)
-    # A body that goes on behind its end makes an error of the line after it. Long errors are shown in part.
-    seam = _SEAM.decode()
-    if len(bodies) > 1 and (
-        parsed.error_count > len(parsed.errors)
-        or any(seam in error.text or error.text.endswith("…") for error in parsed.errors)
-    ):
-        return None
-    return parsed
+    return read_bodies([(_as_text(body), default_time_ns) for body, default_time_ns in bodies], unit_ns, rows)
 
 
 def _as_text(body: bytes) -> bytes:

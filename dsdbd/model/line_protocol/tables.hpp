@@ -1,4 +1,4 @@
-// Puts the rows of a body into arrays: one table of samples, or the columns of each part.
+// Puts the rows of a body into arrays: one table of samples, or the columns of each measurement.
 
 #pragma once
 
@@ -29,30 +29,97 @@ inline std::vector<Field*> write_samples(
     return fields;
 }
 
-// Writes for each part the numbers of its rows in the measurement, their times, then one field after the other.
-// `series`: for the rows of each part the places of their series in the measurement.
-inline void write_columns(const BodyReader& reader, int64_t* columns, int32_t* series) {
-    struct Next {
-        int64_t* column;
-        int32_t* series;
-    };
-    std::vector<Next> next;
-    for (const Part& part : reader.parts) {
-        next.push_back({columns, series});
-        columns += part.rows * (2 + part.width);
-        series += part.rows;
+// A table with all rows of a measurement, or with the rows of one part if the whole table would be mostly empty.
+//
+// Its words start at `first_word`: the numbers of the rows in the measurement, their timestamps, then one column for each
+// field. `values` has the number of values in each column.
+struct Table {
+    Measurement* measurement;
+    bool is_whole;
+    size_t rows = 0, first_word = 0, first_row = 0;
+    std::vector<Field*> fields = {};
+    std::vector<size_t> values = {};
+};
+
+// Groups the parts into tables by the rule of `row_parts.points_of`.
+class Tables {
+public:
+    std::vector<Table> tables;
+    size_t words = 0;
+    bool has_gaps = false;
+
+    Tables(const BodyReader& reader, size_t max_cells_per_value)
+        : reader_(reader), table_of_(reader.parts.size()), column_of_(reader.part_fields.size()) {
+        std::vector<std::vector<const Part*>> parts(reader.measurements.size());
+        for (const Part& part : reader.parts) parts[part.measurement->place].push_back(&part);
+        for (const auto& own : parts) {
+            Table whole = table_of(own.data(), own.size(), true);
+            size_t values = 0;
+            for (const size_t count : whole.values) values += count;
+            if (whole.rows * whole.fields.size() <= max_cells_per_value * values) {
+                has_gaps |= values < whole.rows * whole.fields.size();
+                add(std::move(whole));
+            } else {
+                for (const Part* const& part : own) add(table_of(&part, 1, false));
+            }
+        }
     }
-    std::vector<int64_t> rows(reader.measurements.size());
-    const uint64_t* word = reader.words.data();
-    for (const Row& row : reader.rows) {
-        const Part& part = *row.part;
-        Next& at = next[part.number];
-        int64_t* cell = at.column++;
-        *at.series++ = row.series->place;
-        *cell = rows[part.measurement->place]++;
-        *(cell += part.rows) = row.time_ns;
-        for (size_t place = 0; place < part.width; place++) *(cell += part.rows) = int64_t(*word++);
+
+    // `columns` has `words` entries, and `series` one for each row: the index of its series in the measurement.
+    // If `has_gaps`, `valid` also has `words` entries, and both it and `columns` must be filled with zeros.
+    void write(int64_t* columns, int32_t* series, bool* valid) const {
+        std::vector<size_t> next(tables.size());
+        std::vector<int64_t> numbers(reader_.measurements.size());
+        const uint64_t* word = reader_.words.data();
+        for (const Row& row : reader_.rows) {
+            const Part& part = *row.part;
+            const Table& table = tables[table_of_[part.number]];
+            const size_t index = next[table_of_[part.number]]++, first = table.first_word + index, rows = table.rows;
+            const uint32_t* const column = &column_of_[part.fields];
+            series[table.first_row + index] = row.series->place;
+            columns[first] = numbers[part.measurement->place]++;
+            columns[first + rows] = row.time_ns;
+            for (size_t at = 0, width = part.width; at < width; at++) {
+                const size_t cell = first + (2 + column[at]) * rows;
+                columns[cell] = int64_t(*word++);
+                if (has_gaps) valid[cell] = true;
+            }
+        }
     }
-}
+
+private:
+    Table table_of(const Part* const* parts, size_t count, bool is_whole) {
+        Table table{parts[0]->measurement, is_whole};
+        for (; count--; parts++) {
+            const Part& part = **parts;
+            table_of_[part.number] = tables.size();
+            table.rows += part.rows;
+            for (size_t at = part.fields; at < part.fields + part.width; at++) {
+                Field* const field = reader_.part_fields[at];
+                if (field->place < 0) {
+                    field->place = int32_t(table.fields.size());
+                    table.fields.push_back(field);
+                    table.values.push_back(0);
+                }
+                column_of_[at] = uint32_t(field->place);
+                table.values[field->place] += part.rows;
+            }
+        }
+        for (Field* const field : table.fields) field->place = -1;
+        return table;
+    }
+
+    void add(Table table) {
+        table.first_word = words;
+        table.first_row = tables.empty() ? 0 : tables.back().first_row + tables.back().rows;
+        words += table.rows * (2 + table.fields.size());
+        tables.push_back(std::move(table));
+    }
+
+    const BodyReader& reader_;
+    // By the number of a part, and by the index in `part_fields`.
+    std::vector<size_t> table_of_;
+    std::vector<uint32_t> column_of_;
+};
 
 }  // namespace line_protocol

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 import threading
 from collections.abc import Sequence
 from typing import Any, NamedTuple
@@ -63,10 +62,10 @@ class FieldNumbers:
     def numbers(self, fields: Sequence[tuple[str, str, FieldType]]) -> Int64s:
         """As ``number`` for several fields: agents send the same ones again and again."""
         known: dict[Any, int] = self._numbers
-        numbers = np.fromiter(map(known.get, fields, itertools.repeat(-1)), np.int64, len(fields))
-        for place in np.flatnonzero(numbers < 0).tolist():
-            numbers[place] = self.number(*fields[place])
-        return numbers
+        try:
+            return np.fromiter(map(known.__getitem__, fields), np.int64, len(fields))
+        except KeyError:
+            return np.array([self.number(*field) for field in fields], np.int64)
 
     def _add(self, field: NumberedField) -> int:
         measurement = self.measurement(field.measurement)

@@ -35,6 +35,13 @@ class IntegerMap:
                 # Readers go on with the array that they have.
                 self._numbers = larger
 
+    def are_all_set(self, places: Int64s) -> bool:
+        """Return whether every place has a number other than 0."""
+        try:
+            return int(np.count_nonzero(self._numbers[places])) == len(places)
+        except IndexError:
+            return False
+
     def are_set(self, places: Int64s) -> Bools:
         """For each place whether it has a number other than 0."""
         numbers = self._numbers

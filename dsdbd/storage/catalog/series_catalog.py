@@ -199,9 +199,9 @@ class SeriesCatalog:
         """
         known = self._numbers
         numbers = np.fromiter(map(known.get, keys, itertools.repeat(-1)), np.int64, len(keys))
-        unknown = np.flatnonzero(numbers < 0)
-        if not len(unknown):
+        if not len(numbers) or numbers.item(numbers.argmin()) >= 0:
             return numbers
+        unknown = np.flatnonzero(numbers < 0)
         new: dict[str, list[int]] = {}
         for place, measurement in zip(unknown.tolist(), measurements_of(unknown), strict=True):
             new.setdefault(measurement, []).append(place)

@@ -60,9 +60,10 @@ class ShardFields:
 
     def fix_numbers(self, fields: Int64s) -> list[int]:
         """As ``fix_type`` for fields by number; returns those whose key has another type."""
-        new = fields[~self._known.are_set(fields // _STEP)]
-        if not len(new):
+        places = fields // _STEP
+        if self._known.are_all_set(places):
             return []
+        new = fields[~self._known.are_set(places)]
         retyped, types, numbers = self._numbers.retyped, self._types, self._numbers
         if not types and retyped.isdisjoint(new.tolist()):
             # A shard that is opened: its files may have thousands of fields.

@@ -11,7 +11,8 @@ import pytest
 
 from dsdbd.coordinator.services import Services
 from dsdbd.coordinator.writes.consistency import Consistency
-from dsdbd.errors import DSDBError, NotOwner, OutcomeUnknown
+from dsdbd.coordinator.writes.replica_writer import ShardWrite
+from dsdbd.errors import DSDBError, NotOwner
 from dsdbd.meta.state.meta_state import DataNode, MetaState, Shard
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.storage import ShardKey, Store
@@ -75,24 +76,11 @@ def test_a_former_only_owner_sends_the_batch_to_the_new_owner(tmp_path: Path) ->
     async def store(services: Services) -> None:
         owners = services.writer._replicas
         try:
-            await owners.store(KEY, Shard(7, (1,)), BATCH, encode_batch(BATCH), Consistency.ONE, is_new=True)
+            await owners.store(
+                [ShardWrite(KEY, Shard(7, (1,)), BATCH, encode_batch(BATCH))], Consistency.ONE, is_new=True
+            )
         finally:
             await owners.finish()
 
     with pytest.raises(DSDBError, match=r"127\.0\.0\.1:1"):
         run(tmp_path, before, after, store)
-
-
-def test_a_local_write_to_a_moved_shard_has_an_unknown_outcome(tmp_path: Path) -> None:
-    before, after = states((1,), (2,))
-
-    async def store(services: Services) -> None:
-        writes, opened = services.writer, services.storage.opened
-        assert opened is not None
-        stored = [(7, opened.submit(KEY, BATCH))]
-        await asyncio.wrap_future(stored[0][1])
-        assert isinstance(writes.error_of(stored), OutcomeUnknown)
-        services.node.metadata.state = before
-        assert writes.error_of(stored) is None
-
-    run(tmp_path, before, after, store)

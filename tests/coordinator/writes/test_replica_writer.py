@@ -6,6 +6,7 @@ import asyncio
 from pathlib import Path
 
 from dsdbd.coordinator.writes.consistency import Consistency
+from dsdbd.coordinator.writes.replica_writer import ShardWrite
 from dsdbd.meta.state.meta_state import IncomingCopy, Shard
 from dsdbd.model.encoding.batch_codec import encode_batch
 from dsdbd.storage import ShardKey
@@ -25,7 +26,7 @@ def test_any_is_answered_while_a_copy_is_taken_and_no_owner_is_there(tmp_path: P
         owners = services.writer._replicas
         try:
             async with asyncio.timeout(30):
-                await owners.store(KEY, shard, batch, encode_batch(batch), Consistency.ANY, is_new=True)
+                await owners.store([ShardWrite(KEY, shard, batch, encode_batch(batch))], Consistency.ANY, is_new=True)
                 await owners.finish()
             assert not owners._background, "nothing waits for itself"
             assert [services.handoff.queued_bytes(owner) > 0 for owner in (2, 3, 4)] == [True, True, False]

@@ -21,6 +21,7 @@ from dsdbd.cluster.rpc.channel import PeerUnreachable
 from dsdbd.cluster.rpc.client import error_from_body
 from dsdbd.coordinator.services import Services
 from dsdbd.coordinator.writes.consistency import AckCount, Consistency, Verdict, required_acks
+from dsdbd.coordinator.writes.replica_writer import ShardWrite
 from dsdbd.errors import DiskFull, DSDBError, OutcomeUnknown, Unavailable, VersionBehind
 from dsdbd.http.server.responses import error_body
 from dsdbd.meta.state import DataNode, Shard
@@ -109,7 +110,7 @@ async def write(services: Services, others: list[Owner], level: Consistency) -> 
     batch = Batch(first, make_batch(1, [("h", 1, {"f": 1.0})]).points)
     error: DSDBError | None = None
     try:
-        await path.store(KEY, Shard(7, (2, 3, 4)), batch, encode_batch(batch), level, is_new=True)
+        await path.store([ShardWrite(KEY, Shard(7, (2, 3, 4)), batch, encode_batch(batch))], level, is_new=True)
     except DSDBError as failure:
         error = failure
     told = [max(one.held, default=0) for one in others]

@@ -9,7 +9,8 @@ import pytest
 from dsdbd.coordinator.writes.consistency import Consistency
 from dsdbd.http.api.writes.formats import Target
 from dsdbd.http.auth.credentials import BearerToken, UserPassword
-from dsdbd.http.fast_path.request_head import body_bytes_after, parse_head
+from dsdbd.http.fast_path.request_head import parse_head
+from dsdbd.http.server.aiohttp_connection import body_bytes_after
 
 HOST = "Host: x"
 LENGTH = "Content-Length: 12"

@@ -9,14 +9,18 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from dsdbd.coordinator.writes.remote_writer import BATCHES_PATH
 from tests.live.daemons import wait_until
+from tests.live.released import released_environ
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from tests.live.daemons import Cluster, Daemon
 
 pytestmark = [pytest.mark.slow]
 CLIENTS, TURNS = 16, 40
-ROUTE = "/internal/shards/{shard_id}"
+ROUTES = ("/internal/shards/{shard_id}", BATCHES_PATH)
 
 
 def write_from_all(daemon: Daemon) -> list[list[int]]:
@@ -42,7 +46,7 @@ def test_owners_get_small_writes_in_batches(cluster: Cluster) -> None:
     nodes = cluster.grow(3)
     nodes[0].query("CREATE DATABASE d WITH REPLICATION 3")
     assert nodes[0].write("m,client=x v=1 0", db="d", consistency="all").status == 204
-    before = nodes[1].request_count(ROUTE)
+    before = sum(map(nodes[1].request_count, ROUTES))
     assert write_from_all(nodes[0]) == [[400 if turn % 10 == 3 else 204 for turn in range(TURNS)]] * CLIENTS
     good = CLIENTS * TURNS * 9 // 10
     for node in nodes:
@@ -52,7 +56,7 @@ def test_owners_get_small_writes_in_batches(cluster: Cluster) -> None:
             ),  # type: ignore[misc]
             "every node shows all points",
         )
-    assert nodes[1].request_count(ROUTE) - before < good
+    assert sum(map(nodes[1].request_count, ROUTES)) - before < good
     # With one of three owners gone a write still has its quorum, and the hint has all points of its batch.
     nodes[2].kill()
     assert write_from_all(nodes[1])[0][0] == 204
@@ -62,3 +66,29 @@ def test_owners_get_small_writes_in_batches(cluster: Cluster) -> None:
         "the node that was away shows all points",
         60,
     )
+
+
+def test_concurrent_agents_in_a_cluster_with_the_previous_release(cluster: Cluster, tmp_path: Path) -> None:
+    old = cluster.add(environ=released_environ(tmp_path / "old", "0.2.0")).start()
+    new, other = (cluster.add(join=[old.meta_address]).start() for _ in range(2))
+    cluster.wait_servers(3)
+    new.query("CREATE DATABASE d WITH REPLICATION 2")
+
+    def body(agent: int, turn: int) -> str:
+        """Return lines for all shards. The line without a timestamp must be stored once, even if a retry is needed."""
+        lines = [f'm{at % 9},agent=a{agent},item={at} v={turn},s="t{at}" 1' for at in range(30 + 40 * (agent % 3))]
+        return "\n".join([*lines, f"beat,agent=a{agent} v=1", *(["m0 v=1i 1"] if turn == agent else [])])
+
+    def agent(number: int) -> list[int]:
+        node = old if number == 0 else new
+        return [node.write(body(number, turn), db="d", consistency="all").status for turn in range(10)]
+
+    assert new.write("m0 v=1 1", db="d").status == 204
+    with ThreadPoolExecutor(8) as pool:
+        statuses = list(pool.map(agent, range(8)))
+    assert statuses == [[400 if turn == number else 204 for turn in range(10)] for number in range(8)]
+    for node in (old, new, other):
+        assert node.rows("SELECT count(v) FROM beat", db="d", epoch="ns") == [[0, 80]]
+        assert node.rows("SELECT min(v), max(v) FROM m1", db="d", epoch="ns") == [[0, 9, 9]], "the last write wins"
+    assert other.request_count(BATCHES_PATH) > 0
+    assert BATCHES_PATH not in old.log

@@ -121,6 +121,36 @@ def test_a_connection_alternates_between_fast_path_and_aiohttp(daemon: Daemon) -
     assert daemon.rows("SELECT count(v) FROM turns", db="fast", epoch="ns") == [[0, 10]]
 
 
+@pytest.mark.parametrize(
+    "other",
+    [
+        [b"GET /ping HTTP/1.1\r\nHost: x\r\n\r\n"],
+        [b"GET /query?q=SHOW+DATABASES HTTP/1.1\r\nHost: x\r\n\r\n"],
+        message(b"q=CREATE+DATABASE+fast", "/query", Content_Type="application/x-www-form-urlencoded").partition(b"q="),
+    ],
+    ids=["ping", "query", "create"],
+)
+def test_writes_return_to_the_fast_path_after_other_requests(daemon: Daemon, other: list[bytes]) -> None:
+    def header_order(sock: socket.socket, *parts: bytes) -> list[bytes]:
+        for part in parts:
+            sock.sendall(part)
+        ((head, _),) = answers(sock, 1)
+        assert head.startswith(b"HTTP/1.1 20")
+        return [line.partition(b":")[0] for line in head.split(b"\r\n")]
+
+    def is_fast(sock: socket.socket) -> bool:
+        return header_order(sock, message(b"back v=1 1")) == fast
+
+    with connect(daemon) as sock:
+        wait_until(lambda: daemon.write("back v=1 1", db="fast").status == 204, "the node accepts writes")
+        fast = header_order(sock, message(b"back v=1 1"))
+        assert header_order(sock, message(b"back v=1 1", **BY_AIOHTTP)) != fast, "the order identifies the path"
+        for _ in range(3):
+            header_order(sock, *other)
+            # A write that arrives before aiohttp has finished the previous request is left to aiohttp.
+            assert is_fast(sock) or is_fast(sock)
+
+
 @pytest.mark.parametrize("piece", [1, 7, 64, 1000])
 def test_requests_arrive_in_any_pieces(daemon: Daemon, piece: int) -> None:
     name = f"pieces{piece}"
@@ -192,7 +222,7 @@ def test_each_write_of_a_batch_has_its_own_result(daemon: Daemon) -> None:
     assert rows == [[0, 16 * 48]]
 
 
-def test_points_without_a_time_are_not_batched(daemon: Daemon) -> None:
+def test_coalesced_points_without_a_timestamp_do_not_overwrite_each_other(daemon: Daemon) -> None:
     def client(_: int) -> None:
         with connect(daemon) as sock:
             for _ in range(20):

@@ -16,5 +16,5 @@ def reader(request: pytest.FixtureRequest) -> Iterator[str]:
         pytest.skip("the compiled reader is not built; `make setup` builds it where there is a C++ compiler")
     with pytest.MonkeyPatch.context() as patch:
         if request.param == "python":
-            patch.setattr(parser, "read_body", line_reader.read_body)
+            patch.setattr(parser, "read_bodies", line_reader.read_bodies)
         yield request.param

@@ -54,12 +54,12 @@ def main() -> None:
     assert parser.IS_COMPILED, "the compiled reader is not built"
     source = random.Random(arguments.seed)
     end = time.monotonic() + 60 * arguments.minutes
-    compiled, count = parser.read_body, 0
+    compiled, count = parser.read_bodies, 0
     while time.monotonic() < end:
         body, precision = random_body(source), source.choice(list(PRECISION_NS))
         answers = []
-        for reader in (compiled, line_reader.read_body):
-            parser.read_body = reader
+        for reader in (compiled, line_reader.read_bodies):
+            parser.read_bodies = reader
             answers.append(answer(body, precision))
         if repr(answers[0]) != repr(answers[1]):
             raise SystemExit(f"precision {precision}, body {body!r}:\ncompiled {answers[0]}\npython   {answers[1]}")

@@ -60,6 +60,11 @@ class BodyFormat:
     packed = "identity"
     inline_bytes = INLINE_COMPILED_BYTES
 
+    @property
+    def is_line_protocol(self) -> bool:
+        """Whether the body, the errors and the response are those of ``/write``."""
+        return type(self) in (BodyFormat, V2Format)
+
     def params(self, request: web.Request) -> Mapping[str, str]:
         """The parameters under the names that ``/write`` has for them. Raises DSDBError."""
         return as_meant(request.query)

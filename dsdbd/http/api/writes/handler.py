@@ -10,8 +10,10 @@ from msgspec.structs import replace
 from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.coordinator.writes.consistency import client_error
 from dsdbd.errors import TOO_LARGE, BodyTooLarge, DSDBError, NotFound, RequestError
+from dsdbd.http.api.writes.coalescer import WriteCoalescer
 from dsdbd.http.api.writes.formats import BodyFormat
 from dsdbd.http.server.request_body import GZIP_MAGIC, read_body, unpack
+from dsdbd.http.server.responses import no_content
 from dsdbd.inputs.intake import INLINE_BYTES
 from dsdbd.limits import MAX_WRITE_BYTES_HELD
 from dsdbd.system.memory_budget import Share
@@ -52,8 +54,9 @@ class WriteHandler:
     def __init__(
         self, node: LocalNode, intake: Intake, auth: Authorizer, catch_up: MetadataCatchUp, stats: RequestStats
     ) -> None:
-        self.stats = stats
+        self._stats = stats
         self.intake = intake
+        self.coalescer = WriteCoalescer(node, intake, stats, self._store_lines)
         self._node = node
         self._catch_up = catch_up
         self._auth = auth
@@ -105,6 +108,9 @@ class WriteHandler:
             body = await read_body(request, self.max_body_bytes(), hold, body_format.packed)
             try:
                 sender = user or request.remote or NO_ADDRESS
+                if body_format.is_line_protocol and self.coalescer.accepts(body):
+                    await self.coalescer.store(target, body, sender)
+                    return no_content(request)
                 parsed, dropped = await self.store_good(body, target, sender, body_format, request.content_type)
             except DSDBError:
                 raise
@@ -113,12 +119,14 @@ class WriteHandler:
                 raise client_error(error) from error
         return body_format.answer(request, target, parsed, dropped)
 
-    def accepted_sender(self, target: Target, head: HasCredentials, address: str) -> str | None:
+    def accepted_sender(self, target: Target, head: HasCredentials, address: str, size_bytes: int) -> str | None:
         """The sender of a write that may be stored without further checks: the user, or ``address`` without login.
 
-        None where the database is missing, the user may not write to it, or only the general path can tell, for example
-        because the password has to be hashed first.
+        Returns None if the body is too large, the database is missing, the user may not write to it, or only the
+        general path can decide, for example because the password has to be hashed first.
         """
+        if size_bytes > self._fitting_body_bytes or size_bytes > self._node.config.http.max_body_size_bytes:
+            return None
         if not self._catch_up.caught_up or target.database not in self._node.metadata.state.databases:
             return None
         if not self._auth.enabled:
@@ -128,34 +136,47 @@ class WriteHandler:
 
     async def store(self, body: bytes, target: Target, sender: str, body_format: BodyFormat = LINE_PROTOCOL) -> None:
         """Store a body; raises the DSDBError with which the request is answered."""
-        body_format.check(*await self.store_good(body, target, sender, body_format))
+        if body_format.is_line_protocol and self.coalescer.accepts(body):
+            await self.coalescer.store(target, body, sender)
+        else:
+            body_format.check(*await self.store_good(body, target, sender, body_format))
+
+    async def _store_lines(self, body: bytes, target: Target, sender: str, now_ns: int) -> None:
+        LINE_PROTOCOL.check(*await self.store_good(body, target, sender, now_ns=now_ns))
 
     async def store_good(
-        self, body: bytes, target: Target, sender: str, body_format: BodyFormat = LINE_PROTOCOL, content_type: str = ""
+        self,
+        body: bytes,
+        target: Target,
+        sender: str,
+        body_format: BodyFormat = LINE_PROTOCOL,
+        content_type: str = "",
+        now_ns: int | None = None,
     ) -> tuple[Parsed, list[DroppedPoints]]:
         """Store the good points of a body; what was read and refused, and points that were dropped for another reason.
 
-        Raises DSDBError where nothing is stored, or may be.
+        ``now_ns`` is the timestamp of points that have none. Raises DSDBError if nothing is stored or the outcome is
+        unknown.
         """
         is_packed = body.startswith(GZIP_MAGIC)  # without the header that says so
+        default_ns = self._node.clock.now_ns() if now_ns is None else now_ns
 
-        def read(now_ns: int) -> Parsed:
+        def read() -> Parsed:
             plain = body
             if is_packed:
                 plain = unpack(body, self.max_body_bytes())
-            parsed = body_format.read(plain, content_type, target, now_ns)
+            parsed = body_format.read(plain, content_type, target, default_ns)
             if not target.stores_rest and (parsed.errors or parsed.conflicts):
                 return replace(parsed, points=(), rows=0)
             return parsed
 
         inline_bytes = INLINE_BYTES if is_packed else body_format.inline_bytes
-        decoded = await self.intake.decode(read, len(body), target.destination, inline_bytes)
-        parsed = decoded.parsed
+        parsed = await self.intake.decode(read, len(body), inline_bytes)
         try:
-            dropped = await self.intake.store(decoded, target.destination, sender)
+            dropped = await self.intake.store(parsed, target.destination, sender)
         except Exception:
-            self.stats.count_points(0, failed=parsed.rows)
+            self._stats.count_points(0, failed=parsed.rows)
             raise
         lost = sum(drop.count for drop in dropped)
-        self.stats.count_points(parsed.rows - lost, dropped=lost + parsed.conflict_count)
+        self._stats.count_points(parsed.rows - lost, dropped=lost + parsed.conflict_count)
         return parsed, dropped

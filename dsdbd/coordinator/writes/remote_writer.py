@@ -1,0 +1,178 @@
+"""Sends batches to other owners, and combines the batches that wait for the same owner into one request."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, NamedTuple
+
+import msgspec
+
+from dsdbd import limits
+from dsdbd.cluster.load.byte_budget import ByteBudget
+from dsdbd.cluster.rpc import signing
+from dsdbd.cluster.rpc.client import error_from_body
+from dsdbd.decoding import decode_msgpack
+from dsdbd.errors import DSDBError, OutcomeUnknown, Unavailable
+from dsdbd.meta.state import lookups
+from dsdbd.system.memory_budget import Share
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from dsdbd.cluster.local_node import LocalNode
+    from dsdbd.cluster.membership.failure_detector import FailureDetector
+    from dsdbd.coordinator.writes.local_writer import Results
+    from dsdbd.replication.handoff.service import HintedHandoff
+
+BATCHES_PATH = "/internal/shards/batches"
+"""The request is a list of ``ShardBatch``. The response is empty if all batches are stored. Otherwise it is a list with
+the JSON error of each batch, which is empty for a batch that is stored."""
+_MAX_REQUEST_BYTES = 4 << 20
+"""Batches are combined up to this size. A larger batch has its own request."""
+_MAX_WAIT_S = 0.01
+"""Batches wait at most this long for the previous request, so that a distant or slow owner does not limit the rate."""
+_encode = msgspec.msgpack.Encoder().encode
+
+
+class ShardBatch(msgspec.Struct, array_like=True, frozen=True, dict=True):
+    """An encoded batch for one shard.
+
+    ``check_version``: the owner must reject a version that is far below the newest version it has seen.
+    """
+
+    shard_id: int
+    encoded: bytes
+    check_version: bool
+
+    def digest(self) -> str:
+        """Return the digest of ``encoded``, which is computed once for all owners."""
+        known: dict[str, str] = vars(self)
+        if not known:
+            known["sha256"] = signing.digest_of(self.encoded)
+        return known["sha256"]
+
+
+class _Waiting(NamedTuple):
+    batches: Sequence[ShardBatch]
+    size_bytes: int
+    done: Callable[[Results], None]
+
+
+class _OwnerQueue:
+    """The batches that wait for one owner, and the number of requests that are in flight to it."""
+
+    __slots__ = ("in_flight", "size_bytes", "timer", "waiting")
+
+    def __init__(self) -> None:
+        self.waiting: list[_Waiting] = []
+        self.size_bytes = self.in_flight = 0
+        self.timer: asyncio.TimerHandle | None = None
+
+
+class RemoteWriter:
+    """The other owners as a target of writes. Use it on the event loop."""
+
+    def __init__(self, node: LocalNode, detector: FailureDetector, handoff: HintedHandoff) -> None:
+        self._node = node
+        self._detector = detector
+        self._handoff = handoff
+        self._queues: dict[int, _OwnerQueue] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._bytes = ByteBudget(limits.MAX_REPLICATION_BYTES_HELD, "points on their way to other owners")
+        self._bytes.fit_into(node.memory, Share.REQUESTS)
+
+    def store(self, owner: int, batches: Sequence[ShardBatch], done: Callable[[Results], None]) -> None:
+        """Send at least one batch to an owner, and call ``done`` with the results after this method has returned.
+
+        Raises Overloaded if too many bytes are in flight.
+        """
+        size_bytes = sum([len(one.encoded) for one in batches])
+        self._bytes.take(size_bytes, 0)
+        queue = self._queues.get(owner)
+        if queue is None:
+            queue = self._queues[owner] = _OwnerQueue()
+        queue.waiting.append(_Waiting(batches, size_bytes, done))
+        queue.size_bytes += size_bytes
+        if not queue.in_flight or queue.size_bytes >= _MAX_REQUEST_BYTES:
+            self._flush(owner, queue)
+        elif queue.timer is None:
+            queue.timer = asyncio.get_running_loop().call_later(_MAX_WAIT_S, self._flush, owner, queue)
+
+    def _flush(self, owner: int, queue: _OwnerQueue) -> None:
+        if queue.timer is not None:
+            queue.timer.cancel()
+        waiting, queue.waiting, queue.size_bytes, queue.timer = queue.waiting, [], 0, None
+        queue.in_flight += 1
+        task = asyncio.get_running_loop().create_task(self._send(owner, queue, waiting))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _send(self, owner: int, queue: _OwnerQueue, waiting: list[_Waiting]) -> None:
+        batches = [batch for one in waiting for batch in one.batches]
+        size_bytes = sum([one.size_bytes for one in waiting])
+        try:
+            if len(batches) > 1 and not self._detector.accepts_batch_lists(owner):
+                groups = [[batch] for batch in batches]
+            else:
+                groups = [batches] if size_bytes <= _MAX_REQUEST_BYTES else _limited(batches)
+            if len(groups) == 1:
+                results = await self._request(owner, batches)
+            else:
+                responses = await asyncio.gather(*(self._request(owner, group) for group in groups))
+                results = [result for response in responses for result in response]
+        finally:
+            self._bytes.give_back(size_bytes)
+            queue.in_flight -= 1
+        if queue.waiting:
+            self._flush(owner, queue)
+        elif not queue.in_flight:
+            del self._queues[owner]
+        if None in results:
+            self._handoff.wake(owner)
+        start = 0
+        for one in waiting:
+            one.done(results[start : start + len(one.batches)])
+            start += len(one.batches)
+
+    async def _request(self, owner: int, batches: list[ShardBatch]) -> Results:
+        """Send one request. An error of the request is the result of all its batches."""
+        node = self._node
+        state = node.metadata.state
+        peer = lookups.data_node(state, owner)
+        if peer is None:
+            return [Unavailable(f"data node {owner} is not registered")] * len(batches)
+        if len(batches) == 1:
+            (only,) = batches
+            path = f"/internal/shards/{only.shard_id}?index={state.index}{'&new=1' if only.check_version else ''}"
+            body, digest = only.encoded, only.digest()
+        else:
+            path, body, digest = f"{BATCHES_PATH}?index={state.index}", _encode(batches), ""
+        timeout_s = node.config.cluster.shard_writer_timeout_s
+        try:
+            response = await node.peers.call(peer.tcp_addr, "POST", path, body, timeout_s=timeout_s, digest=digest)
+            return _results_of(response, len(batches), peer.tcp_addr) if response else [None] * len(batches)
+        except DSDBError as error:
+            # The traceback refers to the batches, and would keep them in memory with the error.
+            return [error.with_traceback(None)] * len(batches)
+        except Exception as error:  # every batch needs a result
+            return [error] * len(batches)
+
+
+def _limited(batches: list[ShardBatch]) -> list[list[ShardBatch]]:
+    """Split batches into requests that have at most ``_MAX_REQUEST_BYTES``, or a single batch."""
+    groups: list[list[ShardBatch]] = []
+    free_bytes = -1
+    for batch in batches:
+        if len(batch.encoded) > free_bytes:
+            groups.append([])
+            free_bytes = _MAX_REQUEST_BYTES
+        groups[-1].append(batch)
+        free_bytes -= len(batch.encoded)
+    return groups
+
+
+def _results_of(response: bytes, count: int, address: str) -> Results:
+    errors = decode_msgpack(response, list[bytes])
+    if len(errors) != count:
+        raise OutcomeUnknown(f"{address} returned {len(errors)} results for {count} batches")
+    return [error_from_body(500, error, address) if error else None for error in errors]

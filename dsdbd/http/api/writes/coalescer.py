@@ -1,0 +1,179 @@
+"""Coalesces concurrent writes of line protocol: the bodies that arrive during a write become the next write.
+
+The bodies of a group are parsed together, and become one batch and one WAL record for each shard. If any line or point
+of the group is rejected, or the write fails, the bodies are stored separately, so each request gets its own result.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from typing import TYPE_CHECKING, NamedTuple
+
+import structlog
+
+from dsdbd.coordinator.writes.consistency import client_error
+from dsdbd.coordinator.writes.points_writer import Together
+from dsdbd.errors import DSDBError, OutcomeUnknown
+from dsdbd.http.server.request_body import GZIP_MAGIC
+from dsdbd.inputs.intake import INLINE_COMPILED_BYTES
+from dsdbd.model.line_protocol.parser import parse_bodies
+from dsdbd.model.timestamps import PRECISION_NS
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from dsdbd.cluster.local_node import LocalNode
+    from dsdbd.http.api.writes.formats import Target
+    from dsdbd.http.server.request_stats import RequestStats
+    from dsdbd.inputs.intake import Intake
+    from dsdbd.model.line_protocol.parsed import Parsed
+
+    Done = Callable[[BaseException | None], None]
+
+log = structlog.get_logger("http")
+_MAX_BODY_BYTES = 64 << 10
+"""Larger bodies are parsed in parallel instead. Their batches still share requests to other owners, and WAL syncs."""
+_MAX_GROUP_BYTES = 512 << 10
+_MAX_WAIT_S = 0.05
+"""The next group waits at most this long for the previous group, whose owners can be distant or slow."""
+_SPECIAL_STARTS = frozenset(b"{ \t\n\r\x0b\x0c" + GZIP_MAGIC[:1])
+"""A body that starts with one of these bytes can be JSON or gzip, which only the handler recognizes."""
+
+
+class _Write(NamedTuple):
+    body: bytes
+    now_ns: int
+    """The timestamp of lines that have none. It is also used if the body is stored again, separately."""
+    sender: str
+    done: Done
+
+
+class _Queue:
+    """The writes that wait for one target. The byte budget of their requests limits them."""
+
+    __slots__ = ("current", "timer", "writes")
+
+    def __init__(self) -> None:
+        self.writes: deque[_Write] = deque()
+        self.current: asyncio.Task[None] | None = None
+        """The task of the newest group. Two groups at a time would be half as large and need two syncs."""
+        self.timer: asyncio.TimerHandle | None = None
+
+
+class WriteCoalescer:
+    """Groups writes by target. Use it on the event loop."""
+
+    def __init__(
+        self,
+        node: LocalNode,
+        intake: Intake,
+        stats: RequestStats,
+        store_alone: Callable[[bytes, Target, str, int], Awaitable[None]],
+    ) -> None:
+        """``store_alone`` takes a body, its target, its sender and its default timestamp, and raises its error."""
+        self._now_ns = node.clock.now_ns
+        self._intake = intake
+        self._stats = stats
+        self._store_alone = store_alone
+        self._queues: dict[Target, _Queue] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    @staticmethod
+    def accepts(body: bytes) -> bool:
+        """Return whether a body may be passed to ``add``."""
+        return 0 < len(body) <= _MAX_BODY_BYTES and body[0] not in _SPECIAL_STARTS
+
+    def add(self, target: Target, body: bytes, sender: str, done: Done) -> None:
+        """Store a body, and call ``done`` with None or the error after this method has returned."""
+        queue = self._queues.get(target)
+        if queue is None:
+            queue = self._queues[target] = _Queue()
+        queue.writes.append(_Write(body, self._now_ns(), sender, done))
+        if queue.current is None:
+            self._start(target, queue)
+        elif queue.timer is None:
+            queue.timer = asyncio.get_running_loop().call_later(_MAX_WAIT_S, self._start, target, queue)
+
+    async def store(self, target: Target, body: bytes, sender: str) -> None:
+        """Store a body as ``add`` does, and raise its error."""
+        result: asyncio.Future[BaseException | None] = asyncio.get_running_loop().create_future()
+        self.add(target, body, sender, lambda error: None if result.done() else result.set_result(error))
+        if (error := await result) is not None:
+            raise error
+
+    def _start(self, target: Target, queue: _Queue) -> None:
+        """Store the next group after this iteration of the event loop, which can read more bodies."""
+        queue.current = task = asyncio.get_running_loop().create_task(self._store_group(target, queue))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _store_group(self, target: Target, queue: _Queue) -> None:
+        if queue.timer is not None:
+            queue.timer.cancel()
+            queue.timer = None
+        group, size_bytes = [], 0
+        while queue.writes and size_bytes < _MAX_GROUP_BYTES:
+            group.append(queue.writes.popleft())
+            size_bytes += len(group[-1].body)
+        if queue.writes:
+            self._start(target, queue)
+        try:
+            if len(group) == 1:
+                await self._store_separately(target, group[0], Together.NOT_STORED)
+            elif group and (result := await self._store_together(target, group, size_bytes)) is not Together.STORED:
+                await asyncio.gather(*(self._store_separately(target, write, result) for write in group))
+        finally:
+            if queue.current is asyncio.current_task():
+                if queue.writes:
+                    self._start(target, queue)
+                else:
+                    # Clients choose the targets, so idle queues must not accumulate.
+                    del self._queues[target]
+
+    async def _store_together(self, target: Target, group: list[_Write], size_bytes: int) -> Together:
+        """Store a group as one write. The requests have their results if this returns ``STORED``."""
+        unit_ns = PRECISION_NS[target.precision]
+        rows: list[int] = []
+
+        def read() -> Parsed:
+            bodies = [(write.body, write.now_ns - write.now_ns % unit_ns) for write in group]
+            return parse_bodies(bodies, unit_ns=unit_ns, rows=rows)
+
+        try:
+            parsed = await self._intake.decode(read, size_bytes, INLINE_COMPILED_BYTES)
+        except Exception:  # each body reports its own error
+            return Together.NOT_STORED
+        if parsed.error_count or parsed.conflict_count or not parsed.rows:
+            return Together.NOT_STORED
+        error = None
+        try:
+            senders = [(write.sender, count) for write, count in zip(group, rows, strict=True)]
+            result = await self._intake.store_together(parsed, target.destination, senders)
+            if result is not Together.STORED:
+                return result
+            self._stats.count_points(parsed.rows)
+        except OutcomeUnknown as raised:
+            error = raised
+            self._stats.count_points(0, failed=parsed.rows)
+        except Exception:
+            log.exception("internal error in a request", method="POST", path="/write")
+            return Together.MAYBE_STORED
+        for write in group:
+            write.done(error)
+        return Together.STORED
+
+    async def _store_separately(self, target: Target, write: _Write, before: Together) -> None:
+        try:
+            await self._store_alone(write.body, target, write.sender, write.now_ns)
+        except Exception as error:  # the client gets a response in every case
+            write.done(_after_unknown_outcome(error) if before is Together.MAYBE_STORED else error)
+        else:
+            write.done(None)
+
+
+def _after_unknown_outcome(error: Exception) -> Exception:
+    """Return the error of a body that its group may have stored, which must not claim that nothing is stored."""
+    if not isinstance(error, DSDBError) or isinstance(error, OutcomeUnknown) or client_error(error).http_status < 500:
+        return error
+    return OutcomeUnknown(f"{error.message}; an earlier attempt may have stored the points, a retry is harmless")
