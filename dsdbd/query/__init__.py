@@ -57,11 +57,11 @@ from dsdbd.query.plan.subqueries import NestedPlan, has_subqueries
 from dsdbd.query.plan.subquery_scope import read_range, subquery_source
 from dsdbd.query.schema import MeasurementSchema, decode_schema, encode_schema, merge_schemas, shard_schema
 from dsdbd.query.shard_reader import ShardReader
-from dsdbd.query.show.statements import Listing, show_finish, show_partial
+from dsdbd.query.show.statements import Listing, are_small_listings, show_finish, show_partial
 from dsdbd.query.tables.long_strings import within_text_limit
 from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows, in_any_order
 
-OwnerAnswer: TypeAlias = bytes | PartialResult | RowBatches | SchemaAndPartial
+OwnerAnswer: TypeAlias = bytes | PartialResult | RowBatches | SchemaAndPartial | Listing
 """What an owner of shards answers: this node's own part of a query, or what another node has encoded."""
 
 __all__ = [
@@ -98,6 +98,7 @@ __all__ = [
     "TooManyRows",
     "TypedPlans",
     "ValueDeletion",
+    "are_small_listings",
     "decode_batches",
     "decode_partial",
     "decode_plan",

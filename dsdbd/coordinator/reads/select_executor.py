@@ -27,6 +27,7 @@ from dsdbd.coordinator.reads.row_reader import RowReader, merged
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ScatterGather, ShardsRequest
 from dsdbd.coordinator.reads.show_executor import ShowExecutor
 from dsdbd.errors import RequestError, ShardUnavailable, Unavailable
+from dsdbd.limits import MAX_CACHED_STATEMENT_CHARS
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 from dsdbd.query.output.documents import AnswerPart
 from dsdbd.query.select_limits import limit_buckets
@@ -63,7 +64,7 @@ class SelectExecutor:
         self._executor = LocalExecutor(node, storage)
         self._scatter = ScatterGather(node, health, repair.read_repair, self._read_locally)
         self._recent_schemas = prefetch.RecentSchemas()
-        self.show = ShowExecutor(node, self._scatter, threads)
+        self.show = ShowExecutor(node, self._gather, threads)
         self.rows = RowReader(node, health, self._executor, self._scatter, self.work)
 
     async def select(
@@ -210,7 +211,9 @@ class SelectExecutor:
     async def _run(
         self, request: ReadRequest, shards: FoundShards, plan: SelectPlan | None, cancelled: Cancellation
     ) -> OwnerAnswer:
-        if plan is None:
+        if request.kind == "show":
+            is_small = len(request.argument) <= MAX_CACHED_STATEMENT_CHARS
+        elif plan is None:
             is_small = request.kind == "schema" and _names_few(request)
         else:
             is_small = request.kind in ("query", "select") and query.is_small_plan(plan)

@@ -2,24 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from dsdbd import query
-from dsdbd.coordinator.reads.queried_shards import shards_between
-from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ShardsRequest
+from dsdbd.coordinator.reads.scatter_gather import ReadRequest
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.meta.state import lookups
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Awaitable, Callable, Iterable, Sequence
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.query_threads import QueryThreads
-    from dsdbd.coordinator.reads.scatter_gather import ScatterGather
     from dsdbd.influxql import ast_show
-    from dsdbd.query import OwnerAnswer, SeriesBlock, SeriesRows
+    from dsdbd.query import Listing, OwnerAnswer, SeriesBlock, SeriesRows
+
+    Gather = Callable[[ReadRequest, None, tuple[int, int], Cancellation], Awaitable[list[OwnerAnswer]]]
 
 
 class ShowScope(NamedTuple):
@@ -31,32 +33,41 @@ class ShowScope(NamedTuple):
 
 
 class ShowExecutor:
-    """Executes SHOW statements for one node."""
+    """Executes SHOW statements for one node. ``gather`` sends a request to the local and remote owners of shards."""
 
-    def __init__(self, node: LocalNode, scatter: ScatterGather, threads: QueryThreads) -> None:
+    def __init__(self, node: LocalNode, gather: Gather, threads: QueryThreads) -> None:
         self._node = node
-        self._scatter = scatter
+        self._gather = gather
         self._threads = threads
 
     async def run(
         self, statement: ast_show.SchemaStatement, scopes: Iterable[ShowScope], now_ns: int, cancelled: Cancellation
     ) -> list[SeriesRows | SeriesBlock]:
         """Return the result of a statement. Raises RequestError, NotFound, ShardUnavailable, QueryCancelled."""
+        await self._threads.wait_for_turn(cancelled)
         state = self._node.metadata.state
-        parts: list[OwnerAnswer] = []
-        for database, policy, scoped in scopes:
-            for name in lookups.database(state, database).policies if policy is None else (policy,):
-                request = ReadRequest("show", database, name, [], to_text(scoped).encode(), now_ns=now_ns)
-                places = shards_between(state, database, name, MIN_TIME_NS, MAX_TIME_NS)
-                parts += await self._scatter.gather(ShardsRequest(request, places), cancelled)
-        return await cancelled.guard(self._threads.run(_rows, statement, parts, cancelled))
+        requests = [
+            ReadRequest("show", database, name, [], to_text(scoped).encode(), now_ns=now_ns)
+            for database, policy, scoped in scopes
+            for name in (lookups.database(state, database).policies if policy is None else (policy,))
+            if lookups.policy(state, database, name).shard_groups
+        ]
+        reads = [self._gather(request, None, (MIN_TIME_NS, MAX_TIME_NS), cancelled) for request in requests]
+        results = [await reads[0]] if len(reads) == 1 else await asyncio.gather(*reads, return_exceptions=True)
+        parts: list[Listing | bytes] = []
+        for result in results:
+            if isinstance(result, BaseException):
+                raise result
+            parts += [part for part in result if isinstance(part, query.Listing | bytes)]
+        is_small = query.are_small_listings(statement, parts)
+        return await self._threads.step(partial(_rows, statement, parts, cancelled), cancelled, may_be_small=is_small)
 
 
 def _rows(
-    statement: ast_show.SchemaStatement, parts: Iterable[OwnerAnswer], cancelled: Cancellation
+    statement: ast_show.SchemaStatement, parts: Sequence[Listing | bytes], cancelled: Cancellation
 ) -> list[SeriesRows | SeriesBlock]:
     rows = []
-    for one in query.show_finish(statement, [part for part in parts if isinstance(part, bytes)]):
+    for one in query.show_finish(statement, parts):
         cancelled.check()
         rows.append(one)
     return rows

@@ -55,6 +55,9 @@ _MEASUREMENT_COST = 30
 """Listing a measurement takes about as long as scanning this many values."""
 _MAX_SMALL_ARRAY = 256
 """Arrow arrays up to this length are sorted as Python strings, which is faster."""
+_SMALL_LISTING_BYTES = 256 << 10
+_EXPANSION = 16
+"""A listing takes up to about this many times its encoded size."""
 _MEASUREMENTS = (show.ShowMeasurements, show.ShowMeasurementCardinality)
 _TAG_KEYS = (show.ShowTagKeys, show.ShowTagKeyCardinality)
 _TAG_VALUES = (show.ShowTagValues, show.ShowTagValuesCardinality)
@@ -125,6 +128,14 @@ def _adder(
             listing.add(name, groups)
 
     return add_groups
+
+
+def are_small_listings(statement: show.SchemaStatement, parts: Sequence[Listing | bytes]) -> bool:
+    """Return whether ``show_finish`` takes at most a few milliseconds."""
+    size_bytes = sum(_EXPANSION * len(part) if isinstance(part, bytes) else part.size_bytes() for part in parts)
+    # Counts and conditions on measurements need much more work for each measurement.
+    has_facts = isinstance(statement, show.ShowMeasurements) and statement.condition is not None
+    return not isinstance(statement, Cardinality) and size_bytes <= _SMALL_LISTING_BYTES // (32 if has_facts else 1)
 
 
 def show_finish(

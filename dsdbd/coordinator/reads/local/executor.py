@@ -88,7 +88,7 @@ class LocalExecutor:
         if request.kind == "show":
             statement = cast("ast_show.SchemaStatement", parse(request.argument.decode())[0])
             catalogs = [CatalogReader(reader, self._storage.require().live_catalogs) for reader in readers]
-            return query.show_partial(statement, catalogs, request.now_ns, cancelled).encode()
+            return query.show_partial(statement, catalogs, request.now_ns, cancelled)
         raise RequestError(f"unknown kind of read request {request.kind!r}; run equal versions on all nodes")
 
     def _run_plan(
@@ -168,8 +168,10 @@ def requested_plan(request: ReadRequest) -> SelectPlan:
     )
 
 
-def encode_answer(answer: query.PartialResult | query.RowBatches | query.SchemaAndPartial) -> bytes:
+def encode_answer(answer: query.PartialResult | query.RowBatches | query.SchemaAndPartial | query.Listing) -> bytes:
     """Encode the result of ``LocalExecutor.run`` for another node."""
+    if isinstance(answer, query.Listing):
+        return answer.encode()
     if isinstance(answer, query.RowBatches):
         return query.encode_batches(answer)
     if isinstance(answer, query.PartialResult):
