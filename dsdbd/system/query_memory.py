@@ -13,7 +13,7 @@ from dsdbd.system.memory_budget import MemoryBudget, Share
 _Result = TypeVar("_Result")
 _COPIES = 4
 """Concatenating, sorting and encoding intermediate results needs this many times their size."""
-UNCOUNTED_BYTES = 256 << 10
+_UNCOUNTED_BYTES = 256 << 10
 """Smaller results need no reservation, so that small queries and DELETE work while the budget is exhausted."""
 
 
@@ -73,7 +73,7 @@ def reserve(result_bytes: int) -> None:
 
     Outside ``QueryMemory.run`` this has no effect: only small queries run there.
     """
-    if result_bytes > UNCOUNTED_BYTES and _thread.memory is not None:
+    if result_bytes > _UNCOUNTED_BYTES and _thread.memory is not None:
         _thread.memory.reserve(result_bytes * _COPIES)
 
 

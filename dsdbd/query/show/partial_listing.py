@@ -50,12 +50,18 @@ class NameListing:
 
     def add(self, name: str, groups: Groups) -> None:
         """Add distinct strings to the groups of a measurement."""
-        if self._first.setdefault(name, groups) is not groups:
-            self._later.setdefault(name, []).append(groups)
-        for texts in groups.values():
-            self._size_bytes += _STRING_BYTES * len(texts) if type(texts) is list else texts.nbytes
-        if self._size_bytes > query_memory.UNCOUNTED_BYTES:
-            query_memory.reserve(self._size_bytes)
+        self.add_all({name: groups})
+
+    def add_all(self, measurements: Mapping[str, Groups]) -> None:
+        """Add distinct strings to the groups of several measurements."""
+        first, size_bytes = self._first, self._size_bytes
+        for name, groups in measurements.items():
+            if first.setdefault(name, groups) is not groups and groups:
+                self._later.setdefault(name, []).append(groups)
+            for texts in groups.values():
+                size_bytes += _STRING_BYTES * len(texts) if type(texts) is list else texts.nbytes
+        self._size_bytes = size_bytes
+        query_memory.reserve(size_bytes)
 
     def add_names(self, names: Iterable[str]) -> None:
         """Add measurements without groups."""
@@ -64,38 +70,35 @@ class NameListing:
     def merge(self, other: NameListing | bytes) -> None:
         """Add another listing, which can be encoded. Raises CorruptData."""
         if isinstance(other, NameListing):
-            parts = [(name, groups) for name, later in other._later.items() for groups in later]
-            found: Mapping[str, Groups] = other._first
-        else:
-            parts, found = [], _decoded(other, dict[str, dict[str, _Packed]])
-        self.add_names([name for name, groups in found.items() if not groups])
-        for name, groups in (*found.items(), *parts):
-            if groups:
-                self.add(name, {group: _unpacked_texts(texts) for group, texts in groups.items()})
+            self.add_all(other.measurements())
+            return
+        found = _decoded(other, dict[str, dict[str, _Packed]])
+        for groups in found.values():
+            for group, packed in groups.items():
+                if isinstance(packed, bytes):
+                    groups[group] = _unpack(packed, pa.large_string())
+        self.add_all(found)
 
     def size_bytes(self) -> int:
         """Return the approximate memory of the listing."""
         return self._size_bytes + _STRING_BYTES * len(self._first)
 
-    def names(self) -> list[str]:
-        """Return the sorted measurement names."""
-        return sorted(self._first)
-
-    def groups(self, name: str) -> Groups:
-        """Return the distinct strings in each group of a measurement, unordered. A group can be empty."""
-        if name in self._later:
+    def measurements(self) -> Mapping[str, Groups]:
+        """Return the distinct strings of each measurement and group. Nothing is sorted, and a group can be empty."""
+        for name, later in self._later.items():
             parts: dict[str, list[Texts]] = {}
-            for groups in (self._first[name], *self._later.pop(name)):
+            for groups in (self._first[name], *later):
                 for group, texts in groups.items():
                     parts.setdefault(group, []).append(texts)
             self._first[name] = {group: distinct_texts(texts) for group, texts in parts.items()}
-        return self._first[name]
+        self._later = {}
+        return self._first
 
     def encode(self) -> bytes:
         """Encode the listing as MessagePack."""
         content: dict[str, dict[str, _Packed]] = {}
-        for name in list(self._first):
-            groups, left = self.groups(name), self._limit
+        for name, groups in self.measurements().items():
+            left = self._limit
             content[name] = packed = {}
             for group in sorted(groups):
                 texts = groups[group]
@@ -214,10 +217,6 @@ def _check_codes(column: TagColumn, count: int) -> None:
 
 def _pack(texts: Texts) -> _Packed:
     return as_list(texts) if len(texts) <= _MAX_PLAIN_LIST else _stream(as_array(texts))
-
-
-def _unpacked_texts(texts: Texts) -> Texts:
-    return _unpack(texts, pa.large_string()) if isinstance(texts, bytes) else texts
 
 
 def _stream(array: Any) -> bytes:

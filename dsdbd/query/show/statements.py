@@ -6,7 +6,7 @@ on the statement and the shards. Cardinalities are counted, never estimated.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from itertools import chain
 from typing import Any
@@ -77,6 +77,8 @@ def show_partial(
         check_cardinality(statement, has_time=not times.is_unbounded)
     if isinstance(statement, show.ShowMeasurements) and condition is not None:
         list(comparisons(condition))
+    accepts = _key_filter(statement.op, statement.key) if isinstance(statement, _TAG_VALUES) else bool
+    lists_all_values = condition is None and isinstance(statement, _TAG_VALUES)
     for reader, names in _shards_and_names(statement, readers, times):
         if isinstance(listing, NameListing) and condition is None and isinstance(statement, _MEASUREMENTS):
             listing.add_names(names)
@@ -84,11 +86,19 @@ def show_partial(
         check_may_scan(_MEASUREMENT_COST * len(names))
         if isinstance(whole := reader.reader if isinstance(reader, SeriesInTime) else reader, CatalogReader):
             whole.load(names)
-        add = _adder(listing, statement, reader, condition)
+        if isinstance(listing, NameListing) and isinstance(reader, CatalogReader) and lists_all_values:
+            listing.add_all(listed := reader.listed_tag_values(names, accepts))
+            names = [name for name in names if name not in listed] if len(listed) < len(names) else []
         for name in names:
             if cancelled():
                 raise QueryCancelled("query interrupted")
-            add(name)
+            if isinstance(listing, SeriesListing):
+                check_may_wait()
+                if len(series := series_to_count(reader, name, condition)):
+                    listing.add(name, series)
+            else:
+                for groups in _groups(statement, reader, name, condition, accepts):
+                    listing.add(name, groups)
     return listing
 
 
@@ -96,38 +106,6 @@ def _new_listing(statement: show.SchemaStatement) -> Listing:
     if isinstance(statement, Cardinality) and _counts_series(statement):
         return SeriesListing()
     return NameListing(_rows_needed(statement))
-
-
-def _adder(
-    listing: Listing,
-    statement: show.SchemaStatement,
-    reader: ShardReader,
-    condition: ast.Expr | None,
-) -> Callable[[str], None]:
-    """Return a function that adds one measurement to the listing."""
-    if isinstance(listing, SeriesListing):
-        check_may_wait()
-
-        def add_series(name: str) -> None:
-            if len(series := series_to_count(reader, name, condition)):
-                listing.add(name, series)
-
-        return add_series
-    if isinstance(statement, show.ShowMeasurements) and condition is not None:
-        return lambda name: listing.add(name, measurement_facts(condition, reader, name))
-    accepts = _key_filter(statement.op, statement.key) if isinstance(statement, _TAG_VALUES) else bool
-    if condition is None and isinstance(reader, CatalogReader):
-        if isinstance(statement, show.ShowSeries):
-            limit = _rows_needed(statement)
-            return lambda name: listing.add(name, {"": reader.series_keys(name, limit)})
-        if isinstance(statement, _TAG_VALUES):
-            return lambda name: reader.add_tag_values(name, accepts, listing.add)
-
-    def add_groups(name: str) -> None:
-        for groups in _groups(statement, reader, name, condition, accepts):
-            listing.add(name, groups)
-
-    return add_groups
 
 
 def are_small_listings(statement: show.SchemaStatement, parts: Sequence[Listing | bytes]) -> bool:
@@ -191,10 +169,9 @@ def _counts_series(statement: Cardinality) -> bool:
 def _name_counts(statement: Cardinality, listing: NameListing) -> Iterator[SeriesRows]:
     """Counts from listed names, for a statement without GROUP BY."""
     if isinstance(statement, show.ShowMeasurementCardinality):
-        yield from count_rows("", None, len(listing.names()), estimate=is_estimate(statement))
+        yield from count_rows("", None, len(listing.measurements()), estimate=is_estimate(statement))
         return
-    for name in listing.names():
-        groups = listing.groups(name)
+    for name, groups in sorted(listing.measurements().items()):
         if isinstance(statement, show.ShowFieldKeyCardinality):
             number = len(groups)
         else:
@@ -214,7 +191,7 @@ def _shards_and_names(
     for reader in readers:
         low = MIN_TIME_NS if times.min_ns is None else times.min_ns
         high = MAX_TIME_NS if times.max_ns is None else times.max_ns
-        within = reader.between(low, high)
+        within = reader if times.is_unbounded else reader.between(low, high)
         if within is not None:
             names = select_measurements(sources, within.measurements())
             is_whole = times.is_unbounded or (isinstance(within, CatalogReader) and within.is_within(low, high))
@@ -239,10 +216,26 @@ def _groups(
     if isinstance(statement, _FIELD_KEYS):
         if condition is None or len(series_to_count(reader, name, condition)):
             yield _field_groups(reader.summary(name))
-        return
-    if condition is None and isinstance(statement, _TAG_KEYS) and not isinstance(reader, SeriesInTime):
+    elif condition is None and isinstance(statement, _TAG_KEYS) and not isinstance(reader, SeriesInTime):
         yield {"": list(reader.summary(name).tags)}
-        return
+    elif condition is None and isinstance(statement, _TAG_VALUES) and isinstance(reader, CatalogReader):
+        yield from reader.read_tag_values(name, accepts)
+    elif condition is None and isinstance(statement, show.ShowSeries) and isinstance(reader, CatalogReader):
+        yield {"": reader.series_keys(name, _rows_needed(statement))}
+    elif condition is not None and isinstance(statement, show.ShowMeasurements):
+        yield measurement_facts(condition, reader, name)
+    else:
+        yield from _groups_of_series(statement, reader, name, condition, accepts)
+
+
+def _groups_of_series(
+    statement: show.SchemaStatement,
+    reader: ShardReader,
+    name: str,
+    condition: ast.Expr | None,
+    accepts: Callable[[str], bool],
+) -> Iterator[Groups]:
+    """Select the matching series of a measurement, and yield their groups."""
     parts: Iterable[SeriesSet]
     if isinstance(statement, Cardinality):
         of_values = isinstance(statement, show.ShowTagValuesCardinality)
@@ -284,14 +277,15 @@ def _key_filter(op: str, key: ast.StringLiteral | ast.RegexLiteral | ast.ListLit
 
 def _listing(statement: show.SchemaStatement, listing: NameListing) -> Iterator[SeriesRows | SeriesBlock]:
     limit, offset = getattr(statement, "limit", 0), getattr(statement, "offset", 0)
+    found = listing.measurements()
+    names = sorted(found)
     if isinstance(statement, show.ShowMeasurements):
-        names = listing.names()
         if (condition := statement.condition) is not None:
-            names = [name for name in names if measurement_matches(condition, name, listing.groups(name))]
+            names = [name for name in names if measurement_matches(condition, name, found[name])]
         yield from _table("measurements", ("name",), [(names,)], limit, offset)
         return
     if isinstance(statement, show.ShowSeries):
-        keys = [texts for name in listing.names() for texts in listing.groups(name).values()]
+        keys = [texts for name in names for texts in found[name].values()]
         yield from _table("", ("key",), [(sorted_texts(distinct_texts(keys)),)] if keys else [], limit, offset)
         return
     titles: tuple[str, ...] = (
@@ -299,56 +293,55 @@ def _listing(statement: show.SchemaStatement, listing: NameListing) -> Iterator[
     )
     if isinstance(statement, show.ShowTagKeys):
         titles = ("tagKey",)
-    small = _SmallTables(titles, limit, offset)
-    for name in listing.names():
-        groups = listing.groups(name)
-        if not small.add(name, groups):
-            yield from small.block()
-            pieces = [piece[-len(titles) :] for piece in _key_value_pieces(groups)]
-            yield from _table(name, titles, pieces, limit, offset)
-    yield from small.block()
+    left = iter(names)
+    while True:
+        block, name = _small_tables(left, found, titles, limit, offset)
+        if block is not None:
+            yield block
+        if name is None:
+            return
+        yield from _table(
+            name, titles, [piece[-len(titles) :] for piece in _key_value_pieces(found[name])], limit, offset
+        )
 
 
-class _SmallTables:
-    """Collects the small tables of many measurements into one block, which is much faster to encode."""
+def _small_tables(
+    names: Iterator[str], found: Mapping[str, Groups], titles: tuple[str, ...], limit: int, offset: int
+) -> tuple[SeriesBlock | None, str | None]:
+    """Collect the tables of measurements into one block, which is much faster to encode, up to a large table.
 
-    def __init__(self, titles: tuple[str, ...], limit: int, offset: int) -> None:
-        self._titles = titles
-        self._rows = slice(offset, offset + limit if limit else None) if limit or offset else None
-        self._names: list[str] = []
-        self._starts: list[int] = []
-        self._groups: list[str] = []
-        self._texts: list[str] = []
-
-    def add(self, name: str, groups: Groups) -> bool:
-        """Add the table of a measurement. Return False instead if it has many strings."""
-        keys, values, start = self._groups, self._texts, len(self._texts)
-        for group in sorted(groups):
+    Return the block, or None if it has no rows, and the name of the large table, or None after the last measurement.
+    """
+    listed: list[str] = []
+    starts: list[int] = []
+    keys: list[str] = []
+    values: list[str] = []
+    rows, large = slice(offset, offset + limit if limit else None), None
+    for name in names:
+        groups, start = found[name], len(values)
+        for group in sorted(groups) if len(groups) > 1 else groups:
             texts = groups[group]
             if type(texts) is not list:
                 if len(texts) > _MAX_SMALL_ARRAY:
-                    del keys[start:], values[start:]
-                    return False
+                    large = name
+                    break
                 texts = texts.to_pylist()
             keys += [group] * len(texts)
-            values += sorted(texts)
-        if self._rows is not None:
-            keys[start:], values[start:] = keys[start:][self._rows], values[start:][self._rows]
+            values += sorted(texts) if len(texts) > 1 else texts
+        if large is not None:
+            del keys[start:], values[start:]
+            break
+        if limit or offset:
+            keys[start:], values[start:] = keys[start:][rows], values[start:][rows]
         if len(values) > start:
-            self._names.append(name)
-            self._starts.append(start)
-        return True
-
-    def block(self) -> Iterator[SeriesBlock]:
-        """Yield the tables that were added since the last call."""
-        if self._names:
-            columns = (self._groups, self._texts)[-len(self._titles) :]
-            data = tuple(Column(FieldType.STRING, pa.array(column, pa.string())) for column in columns)
-            group = np.arange(len(self._names), dtype=np.int32)
-            groups = GroupSet(pa.array(self._names, pa.string()), group, (), ())
-            starts = np.array(self._starts, np.int64)
-            yield SeriesBlock(groups, group, starts, (), self._titles, data, time_column=None)
-        self._names, self._starts, self._groups, self._texts = [], [], [], []
+            listed.append(name)
+            starts.append(start)
+    if not listed:
+        return None, large
+    data = tuple(Column(FieldType.STRING, pa.array(column, pa.string())) for column in (keys, values)[-len(titles) :])
+    numbers = np.arange(len(listed), dtype=np.int32)
+    tables = GroupSet(pa.array(listed, pa.string()), numbers, (), ())
+    return SeriesBlock(tables, numbers, np.array(starts, np.int64), (), titles, data, time_column=None), large
 
 
 def _key_value_pieces(groups: Groups) -> Iterator[tuple[Any, ...]]:

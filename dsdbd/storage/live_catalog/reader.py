@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any
 
 import numpy as np
@@ -166,25 +166,30 @@ class CatalogReader:
 
     # --- lists without a condition
 
-    def add_tag_values(
-        self, measurement: str, accepts: Callable[[str], bool], add: Callable[[str, dict[str, Any]], None]
-    ) -> None:
-        """Call ``add`` with the measurement and the values of its accepted tag keys, in parts that can overlap.
+    def listed_tag_values(self, names: Iterable[str], accepts: Callable[[str], bool]) -> dict[str, dict[str, Any]]:
+        """Return the values of the accepted tag keys for those loaded measurements that have all of them listed."""
+        contents, listed = self._catalog.contents, {}
+        for name in names:
+            one, values = contents[name], {}
+            for key in one.summary.tags:
+                if accepts(key):
+                    if key not in one.tag_values:
+                        break
+                    values[key] = one.tag_values[key]
+            else:
+                listed[name] = values
+        return listed
+
+    def read_tag_values(self, measurement: str, accepts: Callable[[str], bool]) -> Iterator[dict[str, Any]]:
+        """Yield the values of the accepted tag keys in parts that can overlap, and list the keys that have few values.
 
         The values are distinct within a part. They are a list, or an Arrow array if there are many.
         """
         contents = self._contents(measurement)
         known, tags = contents.tag_values, contents.summary.tags
-        try:
-            listed = {key: known[key] for key in tags if accepts(key)}
-        except KeyError:
-            check_may_read()
-        else:
-            add(measurement, listed)
-            return
         found: dict[str, set[str]] = {key: set() for key in tags if accepts(key) and key not in known}
-        for part in self._read_tag_values(measurement, accepts):
-            add(measurement, part)
+        for part in self._tag_value_parts(measurement, accepts):
+            yield part
             for key in part.keys() & found.keys():
                 if len(part[key]) <= MAX_LISTED_STRINGS:
                     found[key].update(part[key] if isinstance(part[key], list) else part[key].to_pylist())
@@ -193,8 +198,9 @@ class CatalogReader:
         for key, values in found.items():
             known[key] = self._listed(measurement, values)
 
-    def _read_tag_values(self, measurement: str, accepts: Callable[[str], bool]) -> Iterator[dict[str, Any]]:
+    def _tag_value_parts(self, measurement: str, accepts: Callable[[str], bool]) -> Iterator[dict[str, Any]]:
         if (numbers := self._few_numbers(measurement)) is not None:
+            check_may_read()
             series = [parse_key(key) for key in self._series_catalog.entry(measurement).keys(numbers)]
             keys = {key for one in series for key, _ in one.tags if accepts(key)}
             yield {key: list({one.tag(key) for one in series} - {""}) for key in keys}
