@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Callable
 from decimal import Decimal
 from typing import Any, Protocol
@@ -34,6 +35,7 @@ _ESCAPED = {ord(c): f"\\u{ord(c):04x}" for c in "<>&\u2028\u2029"}
 _ESCAPED |= {code: f"\\u{code:04x}" for code in range(32)}
 _ESCAPED |= {ord("\n"): "\\n", ord("\r"): "\\r", ord("\t"): "\\t", ord('"'): '\\"', ord("\\"): "\\\\"}
 _NEEDS_ESCAPE = r'[\x00-\x1f"\\<>&\x{2028}\x{2029}]'
+_ESCAPED_CHARACTER = re.compile(f"[{re.escape(''.join(map(chr, _ESCAPED)))}]")
 _NEEDS_QUOTES = r'[,"\r\n]|^\\\.$|^\s'
 _encode = msgspec.json.Encoder().encode
 _BOOLEANS = np.array([b"false", b"true"])
@@ -210,6 +212,13 @@ def _without_exponent(value: float) -> str:
 def json_string(text: str) -> str:
     """Encode a JSON string with the escapes of Go's encoding/json."""
     return f'"{text.translate(_ESCAPED)}"'
+
+
+def json_strings_of_list(texts: list[str]) -> list[str]:
+    """Return ``json_string`` of each string, which is fast if none of them needs an escape."""
+    if _ESCAPED_CHARACTER.search("".join(texts)):
+        return list(map(json_string, texts))
+    return [f'"{text}"' for text in texts]
 
 
 def json_string_list(texts: list[str]) -> str:

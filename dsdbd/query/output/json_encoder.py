@@ -15,7 +15,7 @@ import pyarrow as pa
 from dsdbd.limits import ENCODE_ROWS
 from dsdbd.model.columns import Column, Int32s, Int64s
 from dsdbd.model.timestamps import PRECISION_NS
-from dsdbd.query.output.cells import JSON, Cells, CellTexts, json_string, json_strings, time_parts
+from dsdbd.query.output.cells import JSON, Cells, CellTexts, json_string, json_strings_of_list, time_parts
 from dsdbd.query.output.column_buffers import buffers_of
 from dsdbd.query.output.json_indent import Indenter
 from dsdbd.query.output.text_matrix import Part, join_rows
@@ -30,8 +30,6 @@ except ImportError:
 _SERIES_START = b',{"name":'
 """Precedes each series of a block. It cannot occur in a JSON string, in which quotes are escaped."""
 _PIECE_BYTES = 1 << 22
-_FEW_STRINGS = 128
-"""Up to this many names or tag values are quoted one by one, which is faster than calling Arrow."""
 _COMMAS = np.full(ENCODE_ROWS, ord(","), dtype=np.uint8)
 
 
@@ -194,13 +192,9 @@ def _block_heads(block: SeriesBlock) -> Callable[[int, int], list[bytes]]:
 
 def _quoted(texts: Any, codes: Int32s) -> Iterator[str]:
     """A text for each code as JSON."""
-    if len(texts) <= min(2 * len(codes), _FEW_STRINGS):
-        quoted_texts = list(map(json_string, texts.to_pylist()))
-        return map(quoted_texts.__getitem__, codes.tolist())
-    chosen = texts.take(pa.array(codes))
-    if len(codes) <= _FEW_STRINGS:
-        return map(json_string, chosen.to_pylist())
-    return iter(json_strings(chosen).to_numpy(zero_copy_only=False).tolist())
+    if len(texts) <= 2 * len(codes):
+        return map(json_strings_of_list(texts.to_pylist()).__getitem__, codes.tolist())
+    return iter(json_strings_of_list(texts.take(pa.array(codes)).to_pylist()))
 
 
 def _encode_columns(rows: _SeriesOfRows, unit_ns: int | None) -> Iterator[bytes]:
