@@ -51,7 +51,7 @@ class LocalExecutor:
 
     def schema(self, request: ReadRequest, shards: FoundShards) -> dict[str, MeasurementSchema]:
         """Return the fields and tags of the requested measurements. Raises NotOwner, ShardUnavailable."""
-        with self._complete_or_refused(shards.places):
+        with self._complete_or_refused(shards):
             return query.shard_schema(shards.sets, _measurement_filters(request))
 
     def run(
@@ -62,14 +62,14 @@ class LocalExecutor:
         ``plan``: the plan of the request, if it is already decoded. Raises NotOwner, ShardUnavailable, RequestError and
         QueryCancelled.
         """
-        with self._complete_or_refused(shards.places):
+        with self._complete_or_refused(shards):
             return self._read(request, shards.sets, cancelled, plan)
 
     def stream(self, plan: SelectPlan, places: Sequence[ShardPlace], cancelled: Cancellation) -> Iterator[Any]:
         """The rows of a plan with one source as record batches, while they are used. Raises as ``run`` does."""
-        with self._complete_or_refused(places):
+        with self._complete_or_refused(shards := self.shards(places)):
             source = (plan.sources[0].database, plan.sources[0].policy)
-            readers = self._with_limits(plan, source, self.shards(places).sets, cancelled)
+            readers = self._with_limits(plan, source, shards.sets, cancelled)
             yield from query.scan_batches(plan, source, readers, cancelled)
 
     def _read(
@@ -121,19 +121,22 @@ class LocalExecutor:
         return [CountingReader(reader, cancelled.points, settings.max_select_point) for reader in readers]
 
     @contextlib.contextmanager
-    def _complete_or_refused(self, places: Sequence[ShardPlace]) -> Iterator[None]:
+    def _complete_or_refused(self, shards: FoundShards) -> Iterator[None]:
         """Refuse the answer that is read inside where it may be missing rows that another owner has.
 
         Raises NotOwner where a shard was moved away, whose files may have been gone already, and ShardUnavailable where
         files cannot be read or were found damaged. A shard without other owners goes on without its damaged files;
         shards that were dropped meanwhile may miss any rows.
         """
-        node, before = self._node, self._damages(places)
+        node, places = self._node, shards.places
+        before = {} if shards.sole_owner_in is not None else self._damages(places)
         try:
             yield
         except OSError as error:
             log.warning("data files cannot be read", reason=str(error))
             raise ShardUnavailable(f"data node {node.data_id} cannot read its files: {error}") from error
+        if shards.sole_owner_in is node.metadata.state:
+            return
         # Files are removed only after the metadata says so, so the check comes when all is read.
         for place in lookups.current_places(node.metadata.state, places):
             if node.data_id not in place.shard.owners:

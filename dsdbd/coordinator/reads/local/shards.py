@@ -25,17 +25,14 @@ _MOST_KNOWN = 64
 
 
 class FoundShards(NamedTuple):
-    """Shards in the metadata, and those of them that hold any points."""
+    """Shards in the metadata, and the readers of the shards that have points.
+
+    ``sole_owner_in`` is a state of the metadata in which this node is known to be the only owner of each shard.
+    """
 
     places: tuple[ShardPlace, ...]
     sets: list[ShardSet]
-
-
-class _Known(NamedTuple):
-    """The shards of neighbouring shard groups. ``are_only_here``: no other node owns any of them."""
-
-    found: FoundShards
-    are_only_here: bool
+    sole_owner_in: MetaState | None = None
 
 
 class LocalShards:
@@ -58,7 +55,7 @@ class LocalShards:
             return None
         if not groups:
             return FoundShards((), [])
-        cache: dict[tuple[str, str, int, int], _Known] = store.shard_lookups
+        cache: dict[tuple[str, str, int, int], FoundShards] = store.shard_lookups
         if self._state is not state or len(cache) >= _MOST_KNOWN:
             self._state = state
             cache.clear()
@@ -67,11 +64,10 @@ class LocalShards:
         if known is None:
             places = shards_between(state, database, policy, min_ns, max_ns)
             are_only_here = all(place.shard.owners == (self._node.data_id,) for place in places)
-            known = cache[key] = _Known(FoundShards(places, shard_sets(store, places)), are_only_here)
-        places, sets = known.found
-        if not self._health.are_read_locally(places, are_only_here=known.are_only_here):
+            known = cache[key] = FoundShards(places, shard_sets(store, places), state if are_only_here else None)
+        if not self._health.are_read_locally(known.places, are_only_here=known.sole_owner_in is not None):
             return None
-        return FoundShards(places, [one.renewed() for one in sets])
+        return FoundShards(known.places, [one.renewed() for one in known.sets], known.sole_owner_in)
 
 
 def shard_sets(store: Store, places: Iterable[ShardPlace]) -> list[ShardSet]:
