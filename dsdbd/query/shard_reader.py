@@ -39,8 +39,5 @@ class JoiningReader(ShardReader, Protocol):
     def summaries(self, measurements: Sequence[str]) -> Iterable[tuple[str, MeasurementSummary]]:
         """The summary of each measurement."""
 
-    def series_of_many(self, measurements: Sequence[str]) -> tuple[list[SeriesSet], Mapping[str, ShardReader]]:
-        """The series of small measurements, and for each measurement that has others a reader of these."""
-
     def scan_many(self, request: ManyRequest) -> tuple[list[Piece], Mapping[str, ShardReader]]:
         """Rows of small measurements, and for each measurement that has others a reader of these."""

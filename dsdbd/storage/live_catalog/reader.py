@@ -26,8 +26,8 @@ _MAX_PARSED_SERIES = 8
 """The keys of up to this many series are parsed, because a series index takes far more time and memory."""
 _MEASUREMENT_BYTES, _NAME_BYTES, _STRING_BYTES = 1_200, 120, 64
 """The memory of a measurement's contents, of each field or tag key, and of a listed string besides its characters."""
-_SELECTION_COST, _STRING_COST = 1_000, 10
-"""Selecting series in an index, and returning a string, take about as long as scanning this many values."""
+_SELECTION_COST, _STRING_COST, _NAME_COST = 1_000, 10, 5
+"""Selecting series, listing a string and matching a measurement name take as long as scanning this many values."""
 
 
 class CatalogReader:
@@ -63,6 +63,7 @@ class CatalogReader:
 
     def measurements(self) -> list[str]:
         """Return the sorted names of the measurements that have points."""
+        check_may_scan(_NAME_COST * len(self._catalog.names))
         return self._catalog.names
 
     def load(self, names: Collection[str]) -> None:
@@ -84,7 +85,9 @@ class CatalogReader:
 
     def summary(self, measurement: str) -> MeasurementSummary:
         """Return the fields and tag keys of a measurement, without extents."""
-        return self._contents(measurement).summary
+        summary = self._contents(measurement).summary
+        check_may_scan(_STRING_COST * (len(summary.fields) + len(summary.tags)))
+        return summary
 
     # --- series
 

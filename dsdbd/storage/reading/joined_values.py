@@ -16,7 +16,7 @@ import pyarrow as pa
 from dsdbd.model.columns import Bools, Column, Int64s
 from dsdbd.model.field_type import TYPES, FieldType, add_type, has_changed_types
 from dsdbd.model.predicate import EVERY_SERIES
-from dsdbd.model.scan import Extent, ManyRequest, MeasurementSummary, Piece, SeriesSet
+from dsdbd.model.scan import Extent, ManyRequest, MeasurementSummary, Piece
 from dsdbd.storage.blocks.row_ranges import gather
 from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.value_table import ValueTable
@@ -149,11 +149,6 @@ class JoinedValues:
     @cached_property
     def _name_of_run(self) -> Int64s:
         return np.repeat(self._name_of, np.diff(self._field_runs))
-
-    def series_of(self, measurements: Sequence[str]) -> SeriesSet:
-        """The series of some measurements."""
-        series, chosen = self.series, self._chosen(measurements)
-        return series.subset(np.flatnonzero(chosen[series.name_codes]))[0]
 
     def _chosen(self, measurements: Sequence[str]) -> Bools:
         """By position in ``names`` whether a measurement is among some."""

@@ -181,11 +181,6 @@ class ShardSet:
         known = self.spans[0].state.catalog.find(measurement)
         return 0 if known is None else len(known)
 
-    def series_of_many(self, measurements: Sequence[str]) -> tuple[list[SeriesSet], dict[str, ShardSet]]:
-        """Series of small measurements, and for each measurement that has others the shards where they are."""
-        tables, missing = self._join_all()
-        return [table.values.series_of(measurements) for table in tables], self._left(measurements, tables, missing)
-
     def _left(
         self, measurements: Sequence[str], tables: Sequence[JoinedShards], missing: Sequence[ShardSpan]
     ) -> dict[str, ShardSet]:

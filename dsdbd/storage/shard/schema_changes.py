@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import weakref
+from weakref import WeakKeyDictionary
 
+import msgspec
 import numpy as np
 
 from dsdbd.model.columns import Int64s
@@ -14,6 +15,13 @@ from dsdbd.storage.shard.state import ShardState
 
 _MEASUREMENT_COST = 20
 """Inspecting a measurement takes about as long as scanning this many values."""
+
+
+class _HeadSchema(msgspec.Struct):
+    """The columns of a head's values, and the numbers of series and fields of its measurements with dense rows."""
+
+    columns: Int64s
+    sizes: dict[str, tuple[int, int]]
 
 
 class SchemaChanges:
@@ -31,10 +39,7 @@ class SchemaChanges:
         self.reported = -1
         self._state = state
         self._other_changes = 0
-        self._head: weakref.ref[Head] | None = None
-        self._columns: Int64s = np.empty(0, np.int64)
-        self._sizes: dict[str, tuple[int, int]] = {}
-        """The numbers of series and fields of the measurements with dense rows in the head."""
+        self._heads: WeakKeyDictionary[Head, _HeadSchema] = WeakKeyDictionary()
 
     def report(self) -> None:
         """Load the shard, and report the changes since the last call. Raises OSError, Overloaded, WouldBlock."""
@@ -46,34 +51,32 @@ class SchemaChanges:
             head, other_changes = state.head, state.changes - state.write_changes
             changed = state.changed_since(max(self.reported, 0))
             check_may_scan(_MEASUREMENT_COST * len(changed))
-            if head is None:
-                self._columns, self._sizes = np.empty(0, np.int64), {}
-            elif self._head is None or self._head() is not head or other_changes != self._other_changes:
-                self._columns = head.values.columns()
-                self._sizes = {name: self._size(name) for name in head.dense}
-            else:
-                changed = self._grown(head, changed)
+            if head is not None and head in self._heads and other_changes == self._other_changes:
+                changed = self._grown(head, self._heads[head], changed)
+            elif head is not None:
+                self._heads[head] = _HeadSchema(head.values.columns(), {name: self._size(name) for name in head.dense})
             if len(changed):
                 catalog.note_schema_changes(changed)
-            self._head, self._other_changes = None if head is None else weakref.ref(head), other_changes
-            self.reported = state.changes
+            self.reported, self._other_changes = state.changes, other_changes
 
-    def _grown(self, head: Head, written: Int64s) -> Int64s:
+    def _grown(self, head: Head, seen: _HeadSchema, written: Int64s) -> Int64s:
         """Return the written measurements that may have gained a series or a field."""
         state, numbers = self._state, self._state.catalog.fields
-        columns = head.values.columns()  # first, because it can raise WouldBlock
+        columns = head.values.columns()
         grown: list[int] = []
-        if columns is not self._columns:
-            grown += numbers.measurements_of(fields_of(np.setdiff1d(columns, self._columns, True))).tolist()
-            self._columns = columns
+        if columns is not seen.columns:
+            check_may_scan(len(columns))
+            new = np.setdiff1d(columns, seen.columns, assume_unique=True)
+            grown += np.unique(numbers.measurements_of(fields_of(new))).tolist()
+            seen.columns = columns
         for number in written.tolist():
             name = numbers.measurement_name(number)
             measurement = state.made.get(name)
             # After a delete, any write can bring a series or a field back.
             if measurement.deleted_from if measurement is not None else name in state.tombstones.measurements:
                 grown.append(number)
-            elif name in head.dense and self._sizes.get(name) != (size := self._size(name)):
-                self._sizes[name] = size
+            elif name in head.dense and seen.sizes.get(name) != (size := self._size(name)):
+                seen.sizes[name] = size
                 grown.append(number)
         return np.array(grown, np.int64)
 

@@ -687,6 +687,7 @@ class ShardState:
                     self.fields.fix_types(name, schema_of([*shared, *measurement.segments]))
                     for table in tables:
                         self.fields.fix_types(name, table.types())
+                    self.mark_changed(measurement)
                 else:
                     self.made[name] = empty = Measurement(
                         name,
