@@ -50,9 +50,12 @@ class TimeRange(msgspec.Struct, frozen=True):
         """The range of times that are in both ranges."""
         if self is ALL_TIMES or other is ALL_TIMES:
             return self if other is ALL_TIMES else other
-        lower = [bound for bound in (self.min_ns, other.min_ns) if bound is not None]
-        upper = [bound for bound in (self.max_ns, other.max_ns) if bound is not None]
-        return TimeRange(max(lower, default=None), min(upper, default=None))
+        low, high = self.min_ns, self.max_ns
+        if low is None or (other.min_ns is not None and other.min_ns > low):
+            low = other.min_ns
+        if high is None or (other.max_ns is not None and other.max_ns < high):
+            high = other.max_ns
+        return TimeRange(low, high)
 
     @property
     def is_unbounded(self) -> bool:
@@ -150,11 +153,16 @@ def _split_expr(expr: Expr, now_ns: int | None, zone: tzinfo | None) -> tuple[Ex
             if left is None or right is None:
                 return (right if left is None else left), times
             return join_conditions(op, left, right), times
-        if type(lhs) is VarRef and type(rhs) in _CONSTANTS and not _is_time(lhs):
-            return expr, ALL_TIMES  # nothing in it can be computed
-    match expr:
-        case BinaryExpr(op, lhs, rhs) if _is_time(lhs):
+        if _is_time(lhs):
             return None, _time_range(op, _time_value(rhs, now_ns, zone))
+        if type(lhs) is VarRef and type(rhs) in _CONSTANTS:
+            return expr, ALL_TIMES  # nothing in it can be computed
+    elif type(expr) is ParenExpr:
+        remaining, times = _split_expr(expr.expr, now_ns, zone)
+        if remaining is None:
+            return None, times
+        return (ParenExpr(remaining) if type(remaining) is BinaryExpr else remaining), times
+    match expr:
         case BinaryExpr(op, lhs, rhs) if _is_time(rhs):
             return None, _time_range(mirrored(op), _time_value(lhs, now_ns, zone))
         case BinaryExpr():
@@ -162,11 +170,6 @@ def _split_expr(expr: Expr, now_ns: int | None, zone: tzinfo | None) -> tuple[Ex
             if not isinstance(reduced, BinaryExpr | BooleanLiteral):
                 raise RequestError(f"invalid condition expression: {to_text(reduced)}")
             return reduced, ALL_TIMES
-        case ParenExpr(inner):
-            remaining, times = _split_expr(inner, now_ns, zone)
-            if remaining is None:
-                return None, times
-            return (ParenExpr(remaining) if isinstance(remaining, BinaryExpr) else remaining), times
         case BooleanLiteral():
             return expr, ALL_TIMES
         case _:
@@ -316,6 +319,8 @@ def _text_value(text: str, zone: tzinfo | None) -> int:
 
 
 def _time_value(value: Expr, now_ns: int | None, zone: tzinfo | None) -> int:
+    if type(value) is DurationLiteral:
+        return value.value_ns
     if isinstance(value, StringLiteral) and looks_like_time(value.value):
         return _text_value(value.value, zone)
     reduced = fold_constants(value, now_ns, zone)

@@ -49,7 +49,7 @@ _ESCAPE = re.compile(r"\\(.)")
 
 def flattened(predicate: TagPredicate) -> TagPredicate:
     """The same predicate without a chain inside a chain of its kind, or of one part: indexes are quicker with it."""
-    if not isinstance(predicate, AllOf | AnyOf):
+    if type(predicate) is not AllOf and type(predicate) is not AnyOf:
         return predicate
     kind = type(predicate)
     parts: list[TagPredicate] = []

@@ -73,6 +73,9 @@ _NO_LEAD_BUCKETS = frozenset({"cumulative_sum", "holt_winters", "holt_winters_wi
 Expr: TypeAlias = Lit | Pattern | Slot | FieldLeaf | TagLeaf | Op | MathCall
 
 
+_TYPES_OF_REFS = {kind.value: kind for kind in FieldType} | {"unknown": FieldType.FLOAT, "tag": FieldType.STRING}
+
+
 class Ref(msgspec.Struct, array_like=True, frozen=True):
     """A field or tag whose values are read.
 
@@ -90,9 +93,7 @@ class Ref(msgspec.Struct, array_like=True, frozen=True):
     @property
     def field_type(self) -> FieldType:
         """Type of the values; tags are strings."""
-        if self.type == "unknown":
-            return FieldType.FLOAT
-        return FieldType.STRING if self.is_tag else FieldType(self.type)
+        return _TYPES_OF_REFS[self.type]
 
 
 class Transform(msgspec.Struct, array_like=True, frozen=True):
@@ -230,6 +231,8 @@ class SelectPlan(msgspec.Struct, frozen=True):
 
     def call_range(self, call: CallPlan) -> tuple[int, int]:
         """Inclusive time range that a call reads: that of the statement, extended for its transformations."""
+        if not call.transforms and call.lead <= 0:
+            return max(self.min_ns, self.read_from_ns), self.max_ns
         lead_ns = call.lead_buckets * self.interval_ns if self.min_ns <= self.max_ns else 0
         if not self.ascending:
             return max(self.min_ns, self.read_from_ns), self._moved(self.max_ns, lead_ns)

@@ -40,6 +40,12 @@ async def execute(statement: ast.Statement, context: StatementContext) -> Series
 
     Raises DSDBError; a statement that this version does not support raises RequestError that names it.
     """
+    if isinstance(statement, ast.Select):
+        if statement.target is not None:
+            return iter([written_rows(await _select_into(statement, context))])
+        return await context.services.reader.select(_qualified(statement, context), context.now_ns, context.cancelled)
+    if isinstance(statement, ast_show.SchemaStatement):
+        return await show_schema(statement, context)
     if isinstance(statement, CHANGES):
         await change(statement, context)
         return iter(())
@@ -54,10 +60,6 @@ async def execute(statement: ast.Statement, context: StatementContext) -> Series
     if isinstance(statement, ast.AlterMeasurement):
         await alter_measurement(statement, context)
         return iter(())
-    if isinstance(statement, ast.Select):
-        if statement.target is not None:
-            return iter([written_rows(await _select_into(statement, context))])
-        return await context.services.reader.select(_qualified(statement, context), context.now_ns, context.cancelled)
     if isinstance(statement, ast.Explain):
         return iter([await _explain(statement, context)])
     if isinstance(statement, ast_show.ShowQueries):
@@ -69,8 +71,6 @@ async def execute(statement: ast.Statement, context: StatementContext) -> Series
     if isinstance(statement, ast.KillQuery):
         await kill_query(context.node, context.services.queries, statement.query_id, statement.host, context.user)
         return iter(())
-    if isinstance(statement, ast_show.SchemaStatement):
-        return await show_schema(statement, context)
     if isinstance(statement, ast_show.ShowContinuousQueries):
         return _continuous_queries(context.node.metadata.state, context.user)
     return iter(_show_metadata(statement, context))
@@ -78,8 +78,8 @@ async def execute(statement: ast.Statement, context: StatementContext) -> Series
 
 def needs_post(statement: ast.Statement, context: StatementContext) -> ast.Statement | None:
     """The statement to name in a warning that it needs a POST request; None where GET is fine."""
-    if isinstance(statement, ast.Select) and statement.target is not None:
-        return _qualified(statement, context)
+    if isinstance(statement, ast.Select):
+        return None if statement.target is None else _qualified(statement, context)
     if isinstance(statement, ast.CreateContinuousQuery):
         return with_full_names(statement, context)
     return statement if isinstance(statement, POST_ONLY) else None

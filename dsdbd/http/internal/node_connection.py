@@ -1,4 +1,4 @@
-"""Connections that other nodes open for writes and probes, most of what nodes ask of each other.
+"""Connections that other nodes open for writes, reads and probes, which are most of their requests.
 
 These requests are answered without aiohttp, which takes more than twice the processor time. A connection whose request
 is another one, or does not prove in its head that a node sends it, is left to the ordinary server for good.
@@ -14,8 +14,10 @@ import structlog
 
 from dsdbd import limits
 from dsdbd.cluster.rpc import signing
+from dsdbd.cluster.rpc.client import KEPT_ALIVE, TAG_ALIVE, TAG_ANSWER, TAG_ERROR
 from dsdbd.errors import TOO_LARGE, BodyTooLarge, DSDBError
 from dsdbd.http.auth.node_signature import is_between_loopback
+from dsdbd.http.internal.keepalive import KEEPALIVE_S
 from dsdbd.http.server.arriving_body import ArrivingBody
 from dsdbd.http.server.request_metrics import REQUESTS
 from dsdbd.http.server.responses import JSON, error_body
@@ -28,6 +30,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("http")
 _NO_CONTENT = b"HTTP/1.1 204 No Content\r\n\r\n"
+_KEPT_ALIVE_HEAD = f"HTTP/1.1 200 OK\r\nContent-Type: {KEPT_ALIVE}\r\nTransfer-Encoding: chunked\r\n\r\n".encode()
 _MAX_EARLY_BYTES = 64 << 10
 """Nodes wait for an answer before they send the next request."""
 
@@ -37,12 +40,14 @@ class NodeRoute(NamedTuple):
 
     ``begin`` gets the path, matched by ``path``, and the headers of a request when its head has come. It gives the
     function that answers the body: with the body of a 200, empty for a 204. Both may raise DSDBError.
+    ``is_read``: the response may take long and is kept alive; it is cancelled if the connection closes.
     """
 
     method: str
     path: re.Pattern[str]
     name: str
     begin: Callable[[re.Match[str], Mapping[str, str]], Callable[[bytes], Awaitable[bytes]]]
+    is_read: bool = False
 
 
 class NodeConnections:
@@ -89,6 +94,8 @@ class NodeConnection(asyncio.Protocol):
         self._early = b""
         self._began_s = 0.0
         self._task: asyncio.Task[None] | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_kept_alive = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Wait for the first request."""
@@ -102,6 +109,8 @@ class NodeConnection(asyncio.Protocol):
         self._shared.open.discard(self)
         if self._task is None:
             self._body.release()
+        elif self._timer is not None:
+            self._task.cancel()
 
     def close_if_idle(self) -> None:
         """Close the connection unless a request has begun."""
@@ -158,9 +167,15 @@ class NodeConnection(asyncio.Protocol):
         """Answer the request, and begin the next."""
         assert self._route is not None, "a request has begun"
         status, answer = 500, b""
+        if self._route.is_read:
+            self._timer = asyncio.get_running_loop().call_later(KEEPALIVE_S, self._keep_alive)
         try:
-            status, answer = await self._response()
+            status, content = await self._response()
+            answer = _late_response(status, content) if self._is_kept_alive else _response(status, content)
         finally:
+            if self._timer is not None:
+                self._timer.cancel()
+                self._timer, self._is_kept_alive = None, False
             REQUESTS.observe(self._route.name, status, time.perf_counter() - self._began_s)
             self._body.release()
             self._task = self._route = self._answer = None
@@ -172,8 +187,17 @@ class NodeConnection(asyncio.Protocol):
                 elif early:
                     self.data_received(early)
 
+    def _keep_alive(self) -> None:
+        """Send a byte of a response that is not ready, as ``keepalive.keep_alive`` does."""
+        if self._transport is not None:
+            self._transport.write((b"" if self._is_kept_alive else _KEPT_ALIVE_HEAD) + b"1\r\n" + TAG_ALIVE + b"\r\n")
+            self._is_kept_alive = True
+            self._timer = asyncio.get_running_loop().call_later(KEEPALIVE_S, self._keep_alive)
+        elif self._task is not None:
+            self._task.cancel()
+
     async def _response(self) -> tuple[int, bytes]:
-        """Status and bytes of the response."""
+        """Return the status and the body of the response."""
         try:
             body = self._body.take()
             if signing.digest_of(body) != self._digest:
@@ -181,16 +205,21 @@ class NodeConnection(asyncio.Protocol):
             assert self._answer is not None, "a request that is not refused has an answer"
             content = await self._answer(body)
         except DSDBError as error:
-            return _error(error)
+            return error.http_status, error_body(error)
         except Exception:
             log.exception("internal error in a request of another node", route=self._route.name if self._route else "")
-            return _error(DSDBError("internal error; the daemon's log has the details"))
-        return (200, _with_body("200 OK", content)) if content else (204, _NO_CONTENT)
+            return 500, error_body(DSDBError("internal error; the daemon's log has the details"))
+        return 200 if content else 204, content
 
 
-def _error(error: DSDBError) -> tuple[int, bytes]:
-    return error.http_status, _with_body(f"{error.http_status} {type(error).__name__}", error_body(error))
+def _response(status: int, body: bytes) -> bytes:
+    if status == 204:
+        return _NO_CONTENT
+    reason = "OK" if status == 200 else "Error"
+    return f"HTTP/1.1 {status} {reason}\r\nContent-Type: {JSON}\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body
 
 
-def _with_body(status: str, body: bytes) -> bytes:
-    return f"HTTP/1.1 {status}\r\nContent-Type: {JSON}\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body
+def _late_response(status: int, body: bytes) -> bytes:
+    """Return the last chunks of a response that was kept alive."""
+    tag = TAG_ANSWER if status < 300 else TAG_ERROR
+    return b"".join((b"%x\r\n" % (len(tag) + len(body)), tag, body, b"\r\n0\r\n\r\n"))

@@ -76,6 +76,15 @@ class PointHandlers:
 
         return await answer_when_done(request, delete())
 
+    async def serve_read(self, body: bytes, *, refuse_behind: bool) -> bytes:
+        """Read shards. Cancelling the call also stops its worker thread."""
+        cancelled = Cancellation()
+        try:
+            return await self._reader.serve(body, cancelled, refuse_behind=refuse_behind)
+        except BaseException:
+            cancelled.cancel()
+            raise
+
     async def read(self, request: web.Request, body: bytes) -> web.StreamResponse:
         """Read shards; the work is cancelled when the coordinator has gone."""
         cancelled = Cancellation()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import re
 from typing import TYPE_CHECKING
 from urllib.parse import parse_qsl
@@ -44,6 +45,7 @@ if TYPE_CHECKING:
 
 _SHARD = re.compile(r"/internal/shards/([0-9]{1,18})(?:\?(.*))?")
 _BATCHES = re.compile(BATCHES_PATH + r"(?:\?index=([0-9]{1,18}))?")
+_READ = re.compile(r"/internal/read(\?others=1)?")
 _FILES = "/internal/files/{token:[0-9a-f]{32}}"
 
 
@@ -120,11 +122,12 @@ class NodeApi:
         return await self._signed(self._metadata.follow)(request)
 
     def connections(self) -> NodeConnections:
-        """The connections for writes and probes of other nodes."""
+        """The connections for writes, reads and probes of other nodes."""
         writes = NodeRoute("POST", _SHARD, "/internal/shards/{shard_id}", self._begin_write)
         batches = NodeRoute("POST", _BATCHES, BATCHES_PATH, self._begin_batches)
         probes = NodeRoute("GET", re.compile("/cluster/pulse"), "/cluster/pulse", self._begin_probe)
-        return NodeConnections(self._signatures, (batches, writes, probes))
+        reads = NodeRoute("POST", _READ, "/internal/read", self._begin_read, is_read=True)
+        return NodeConnections(self._signatures, (reads, batches, writes, probes))
 
     def _begin_write(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)
@@ -137,6 +140,10 @@ class NodeApi:
     async def _write_batches(self, request: web.Request, body: bytes) -> web.StreamResponse:
         """Store a list of batches that arrives on a connection which was handed over to aiohttp."""
         return web.Response(body=await self._points.begin_batches(request.query)(body))
+
+    def _begin_read(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
+        self._check_member(headers)
+        return functools.partial(self._points.serve_read, refuse_behind=bool(path[1]))
 
     def _begin_probe(self, _: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)

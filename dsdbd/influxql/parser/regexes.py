@@ -9,6 +9,7 @@ from typing import Final
 import re2
 
 from dsdbd.limits import MAX_REGEX_BYTES, MAX_REGEX_CHARS, MAX_REGEX_REPETITIONS
+from dsdbd.model.predicate import literal_alternatives
 
 # RE2's C++ library words its errors differently from its Go twin.
 _GO_WORDING: Final = (
@@ -40,7 +41,10 @@ def check_regex(pattern: str) -> None:
     """
     if len(pattern) > MAX_REGEX_CHARS:
         raise ValueError(f"error parsing regexp: it has {len(pattern)} characters, at most {MAX_REGEX_CHARS} are read")
-    (_check_short if len(pattern) <= _MAX_CACHED_CHARS else _check)(pattern)
+    if len(pattern) > _MAX_CACHED_CHARS:
+        _check(pattern)
+    elif literal_alternatives(pattern) is None:
+        _check_short(pattern)
 
 
 def _check(pattern: str) -> None:

@@ -48,7 +48,7 @@ class AggregateStates(msgspec.Struct, frozen=True):
 
     def size_bytes(self) -> int:
         """Return the memory of the rows."""
-        state_bytes: int = sum(column.values.nbytes for column in self.columns.values())
+        state_bytes: int = sum([column.values.nbytes for column in self.columns.values()])
         return self.group.nbytes + self.bucket.nbytes + state_bytes
 
     def take(self, rows: Int64s) -> AggregateStates:

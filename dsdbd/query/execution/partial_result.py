@@ -38,7 +38,7 @@ class PartialResult(msgspec.Struct, frozen=True):
 
     def size_bytes(self) -> int:
         """Return the memory of the rows."""
-        return sum(part.size_bytes() for part in (self.states, *self.tables) if part is not None)
+        return sum([part.size_bytes() for part in (self.states, *self.tables) if part is not None])
 
 
 class SchemaAndPartial(msgspec.Struct, frozen=True):
@@ -96,13 +96,10 @@ class PartialCollector(msgspec.Struct):
         states = None
         if self.states:
             states = self.states[0] if len(self.states) == 1 else self._fold_states()
-        return PartialResult(
-            states, tuple(self._merge_tables(position, tables) for position, tables in enumerate(self.tables))
-        )
+        merged = [self._merge_tables(at, tables) if tables else None for at, tables in enumerate(self.tables)]
+        return PartialResult(states, tuple(merged))
 
-    def _merge_tables(self, position: int, tables: list[Table]) -> Table | None:
-        if not tables:
-            return None
+    def _merge_tables(self, position: int, tables: list[Table]) -> Table:
         table = concat_tables(tables)
         if self.plan.calls:
             return aggregates.merge(self.plan, self.plan.calls[position], table)

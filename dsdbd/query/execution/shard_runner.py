@@ -41,8 +41,10 @@ def run_partial(
     """
     collected = PartialCollector(plan, most_rows)
     measurements = _measurements(plan, source)
-    left = [_add_small(plan, measurements, reader, collected) for reader in readers]
-    if all(others is not None for others in left):
+    left: list[Mapping[str, ShardReader] | None] = [None] * len(readers)
+    if len(measurements) >= _MANY:
+        left = [_add_small(plan, measurements, reader, collected) for reader in readers]
+    if None not in left:
         named = {name for others in left for name in others or ()}
         measurements = [one for one in measurements if one.name in named] if named else []
     for measurement in measurements:
@@ -78,7 +80,7 @@ def _add_small(
 
     Each measurement by itself would take as long as thousands of rows.
     """
-    if len(measurements) < _MANY or not isinstance(reader, JoiningReader):
+    if not isinstance(reader, JoiningReader):
         return None
     first = measurements[0]
     if any(one.filter is not None or one.derived or one.predicate != first.predicate for one in measurements):

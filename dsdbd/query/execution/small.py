@@ -41,7 +41,9 @@ def is_small_schema(schemas: Schemas) -> bool:
 
 def is_small_plan(plan: SelectPlan) -> bool:
     """Return whether the cost of a plan is proportional to the number of values that it reads."""
-    measurements = sum(len(source.measurements) for source in plan.sources)
+    measurements = 0
+    for source in plan.sources:
+        measurements += len(source.measurements)
     return measurements <= _MAX_MEASUREMENTS and len(_encoder.encode(plan)) <= _MAX_ENCODED_BYTES
 
 
@@ -49,14 +51,15 @@ def is_small_result(plan: SelectPlan, partial: PartialResult) -> bool:
     """Return whether the final rows of a partial result are few, including those that ``fill()`` adds."""
     if not is_small_plan(plan) or partial.size_bytes() > _MAX_PARTIAL_BYTES:
         return False
+    lead = rows = groups = 0
     for call in plan.calls:
         for one in call.transforms:
             if one.name in _SLOW_TRANSFORMS or (one.name == "moving_average" and one.arg > _MAX_WINDOW):
                 return False
-    parts = [part for part in (partial.states, *partial.tables) if part is not None]
-    rows = sum(map(len, parts))
-    if plan.interval_ns and plan.fill != "none" and rows:
-        lead = max((call.lead_buckets for call in plan.calls), default=0)
-        buckets = (plan.max_ns - plan.min_ns) // plan.interval_ns + 1 + lead
-        rows = max(rows, buckets * max(len(part.groups) for part in parts))
+            lead = max(lead, call.lead_buckets)
+    for part in (partial.states, *partial.tables):
+        if part is not None:
+            rows, groups = rows + len(part.group), max(groups, len(part.groups.name_codes))
+    if plan.interval_ns and plan.fill != "none":
+        rows = max(rows, ((plan.max_ns - plan.min_ns) // plan.interval_ns + 1 + lead) * groups)
     return rows * (len(plan.columns) + 1) <= SMALL_ANSWER_CELLS

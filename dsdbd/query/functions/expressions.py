@@ -42,6 +42,8 @@ Lookup = Callable[[Slot | FieldLeaf | TagLeaf], Column | None]
 def evaluate(expr: Expr, lookup: Lookup) -> Vector:
     """Evaluate ``expr`` in every row; ``lookup`` returns the column of a leaf, or None if it has no values."""
     match expr:
+        case Slot():
+            pass
         case Lit(value):
             return Vector(_LITERAL_TYPES[type(value)], value)
         case MathCall(name, args):

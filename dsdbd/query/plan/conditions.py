@@ -48,8 +48,10 @@ def split_row_condition(condition: ast.Expr | None, schema: MeasurementSchema) -
     combined: Expr | None = None
     for part_filter in filters:
         combined = part_filter if combined is None else Op("AND", combined, part_filter)
-    fields = sorted({name for part_filter in filters for name in _field_names(part_filter)})
-    return RowCondition(flattened(AllOf(tuple(predicates))), combined, tuple(fields))
+    fields = sorted({name for part_filter in filters for name in _field_names(part_filter)}) if filters else ()
+    return RowCondition(
+        flattened(predicates[0] if len(predicates) == 1 else AllOf(tuple(predicates))), combined, tuple(fields)
+    )
 
 
 def without_absent_fields(condition: ast.Expr, schema: MeasurementSchema, whole: MeasurementSchema) -> ast.Expr:
@@ -106,12 +108,9 @@ def tags_only_predicate(condition: ast.Expr | None) -> TagPredicate:
 
 
 def _conjuncts(expr: ast.Expr) -> list[ast.Expr]:
-    match expr:
-        case ast.BinaryExpr("AND", lhs, rhs):
-            return _conjuncts(lhs) + _conjuncts(rhs)
-        case ast.ParenExpr(inner):
-            return _conjuncts(inner)
-    return [expr]
+    if type(expr) is ast.BinaryExpr and expr.op == "AND":
+        return _conjuncts(expr.lhs) + _conjuncts(expr.rhs)
+    return _conjuncts(expr.expr) if type(expr) is ast.ParenExpr else [expr]
 
 
 def _is_tag(expr: ast.Expr, schema: MeasurementSchema) -> bool:
@@ -216,12 +215,19 @@ def _compare_tag_with_column(op: str, tag: Expr, other: Expr) -> Expr:
 
 def check_condition(condition: ast.Expr | None) -> None:
     """Raise RequestError for an unknown function in WHERE, or a wrong number of arguments."""
+    pending = [condition]
+    while pending:
+        expr = pending.pop()
+        if type(expr) is ast.BinaryExpr:
+            pending += expr.rhs, expr.lhs
+        elif type(expr) is ast.ParenExpr:
+            pending.append(expr.expr)
+        elif type(expr) is ast.Call:
+            _check_call(expr)
+
+
+def _check_call(condition: ast.Call) -> None:
     match condition:
-        case ast.BinaryExpr(_, lhs, rhs):
-            check_condition(lhs)
-            check_condition(rhs)
-        case ast.ParenExpr(inner):
-            check_condition(inner)
         case ast.Call("now" | "today", ()):
             return
         case ast.Call(name, args):

@@ -84,5 +84,7 @@ class OuterScope(msgspec.Struct, frozen=True):
 
 def read_range(plan: SelectPlan) -> tuple[int, int]:
     """The inclusive time range a plan reads, including the lead of its transformations."""
-    ranges = [plan.call_range(call) for call in plan.calls] or [(plan.min_ns, plan.max_ns)]
-    return min(low for low, _ in ranges), max(high for _, high in ranges)
+    if len(plan.calls) < 2:
+        return plan.call_range(plan.calls[0]) if plan.calls else (plan.min_ns, plan.max_ns)
+    lows, highs = zip(*map(plan.call_range, plan.calls), strict=True)
+    return min(lows), max(highs)

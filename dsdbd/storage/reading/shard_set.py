@@ -63,6 +63,8 @@ class ShardSet:
 
     def between(self, min_ns: int, max_ns: int) -> ShardSet | None:
         """Only the shards that may have rows within inclusive times; None without any."""
+        if len(self.spans) == 1:
+            return self if self.spans[0].start_ns <= max_ns and self.spans[0].end_ns > min_ns else None
         inside = [span for span in self.spans if span.start_ns <= max_ns and span.end_ns > min_ns]
         if len(inside) == len(self.spans):
             return self
@@ -115,6 +117,8 @@ class ShardSet:
 
     def summary(self, measurement: str) -> MeasurementSummary:
         """Fields, tag keys and extents; without fields for an unknown measurement. Raises WouldBlock."""
+        if len(self.spans) < _MANY_SHARDS and self._found is None:
+            return self._summary(measurement, (), self.spans)
         tables, spans = self._parts(measurement)
         entry = self._entry(measurement) if len(spans) >= _MANY_SHARDS else None
         if entry is None:
@@ -126,10 +130,14 @@ class ShardSet:
     def _summary(
         self, measurement: str, tables: Sequence[JoinedValues], spans: Sequence[ShardSpan]
     ) -> MeasurementSummary:
-        parts = [table.summary(measurement) for table in tables]
-        shared = [(span, span.schema.only_shared(measurement)) for span in spans]
-        parts += [one for span, files in shared if files is None and (one := span.schema.summary(measurement)).fields]
-        together = [files for _, files in shared if files]
+        parts = [table.summary(measurement) for table in tables] if tables else []
+        together = []
+        for span in spans:
+            files = span.schema.only_shared(measurement)
+            if files:
+                together.append(files)
+            elif files is None and (one := span.schema.summary(measurement)).fields:
+                parts.append(one)
         if together:
             one = summary_of_shared(measurement, self.spans[0].state.catalog, together)
             parts += [one] if one.fields else []
@@ -143,7 +151,7 @@ class ShardSet:
             fields = _union(fields, one.fields)
             tags |= one.tags
             extents += one.extents
-        if has_changed_types(fields):
+        if may_have_changed and has_changed_types(fields):
             return changed_types.summarize(fields, tags, tuple(extents))
         return MeasurementSummary(dict(fields), tags, tuple(extents))
 

@@ -5,7 +5,6 @@ An answer that may be missing rows is refused, and the coordinator asks another 
 
 from __future__ import annotations
 
-import contextlib
 from typing import TYPE_CHECKING, Any, cast
 
 import re2
@@ -31,6 +30,7 @@ if TYPE_CHECKING:
     from dsdbd.influxql import ast_show
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.query import MeasurementSchema, OwnerAnswer, SelectPlan
+    from dsdbd.storage import Store
 
 log = structlog.get_logger("query")
 
@@ -120,39 +120,49 @@ class LocalExecutor:
             return readers
         return [CountingReader(reader, cancelled.points, settings.max_select_point) for reader in readers]
 
-    @contextlib.contextmanager
-    def _complete_or_refused(self, shards: FoundShards) -> Iterator[None]:
-        """Refuse the answer that is read inside where it may be missing rows that another owner has.
+    def _complete_or_refused(self, shards: FoundShards) -> _CompletenessCheck:
+        return _CompletenessCheck(self._node, self._storage.opened, shards)
 
-        Raises NotOwner where a shard was moved away, whose files may have been gone already, and ShardUnavailable where
-        files cannot be read or were found damaged. A shard without other owners goes on without its damaged files;
-        shards that were dropped meanwhile may miss any rows.
-        """
-        node, places = self._node, shards.places
-        before = {} if shards.sole_owner_in is not None else self._damages(places)
-        try:
-            yield
-        except OSError as error:
+
+class _CompletenessCheck:
+    """Rejects the result that is read inside the block if it may be missing rows that another owner has.
+
+    Raises NotOwner if a shard was moved away, because its files may have been removed, and ShardUnavailable if files
+    cannot be read or were found to be corrupt. A shard without other owners continues without its corrupt files.
+    Shards that were dropped in the meantime may be missing any rows.
+    """
+
+    __slots__ = ("_damages", "_node", "_shards", "_shared", "_store")
+
+    def __init__(self, node: LocalNode, store: Store | None, shards: FoundShards) -> None:
+        self._node, self._store, self._shards = node, store, shards
+        places = shards.places if shards.sole_owner_in is None else ()
+        self._shared = [place.shard.id for place in places if len(place.shard.owners) > 1]
+        self._damages = self._count_damages()
+
+    def _count_damages(self) -> dict[int, int]:
+        """Return how often files of shards with other owners were found to be corrupt, by shard ID."""
+        if not self._shared or self._store is None:
+            return {}
+        return {shard.shard_id: shard.damages for shard in map(self._store.shard, self._shared) if shard is not None}
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        node, own = self._node, self._node.data_id
+        if isinstance(error, OSError):
             log.warning("data files cannot be read", reason=str(error))
-            raise ShardUnavailable(f"data node {node.data_id} cannot read its files: {error}") from error
-        if shards.sole_owner_in is node.metadata.state:
+            raise ShardUnavailable(f"data node {own} cannot read its files: {error}") from error
+        if error is not None or self._shards.sole_owner_in is node.metadata.state:
             return
-        # Files are removed only after the metadata says so, so the check comes when all is read.
-        for place in lookups.current_places(node.metadata.state, places):
-            if node.data_id not in place.shard.owners:
+        # Files are removed only after the metadata has changed, so this check follows the read.
+        for place in lookups.current_places(node.metadata.state, self._shards.places):
+            if own not in place.shard.owners:
                 raise node.shards.not_owner(place.shard.id)
-        for shard_id, count in self._damages(places).items():
-            if count > before.get(shard_id, 0):
-                raise ShardUnavailable(
-                    f"data node {node.data_id} found a file of shard {shard_id} damaged while it was read"
-                )
-
-    def _damages(self, places: Iterable[ShardPlace]) -> dict[int, int]:
-        """How often files of shards with other owners were found damaged, by shard id."""
-        store = self._storage.opened
-        shared = [place.shard.id for place in places if len(place.shard.owners) > 1]
-        found = () if store is None else map(store.shard, shared)
-        return {shard.shard_id: shard.damages for shard in found if shard is not None}
+        for shard_id, count in self._count_damages().items():
+            if count > self._damages.get(shard_id, 0):
+                raise ShardUnavailable(f"data node {own} found a file of shard {shard_id} damaged while it was read")
 
 
 def _measurement_filters(request: ReadRequest) -> list[Any]:

@@ -123,18 +123,19 @@ class ResponseStream:
         partial = False
         try:
             async for produced in events:
-                match event := self._with_warning(produced):
-                    case ResultBegin(statement_id, messages, partial=partial):
-                        self._add_headers(event)
-                        await self._body.add(_indented(indenter, document.begin(statement_id, messages)))
-                        mark = self._mark(document, indenter)
-                    case AnswerPart():
-                        await self._add_part(_all_indented(indenter, document.part(event)), event.series)
-                        self._hold_document(document)
-                    case ResultEnd(error=error):
-                        if error is not None:
-                            self._drop_rows(document, indenter, mark, error)
-                        await self._body.add(_indented(indenter, document.end(error, partial=partial)))
+                event = self._with_warning(produced) if self._warning else produced
+                if isinstance(event, ResultBegin):
+                    statement_id, partial = event.statement_id, event.partial
+                    self._add_headers(event)
+                    await self._body.add(_indented(indenter, document.begin(statement_id, event.messages)))
+                    mark = self._mark(document, indenter)
+                elif isinstance(event, AnswerPart):
+                    await self._add_part(_all_indented(indenter, document.part(event)), event.series)
+                    self._hold_document(document)
+                else:
+                    if event.error is not None:
+                        self._drop_rows(document, indenter, mark, event.error)
+                    await self._body.add(_indented(indenter, document.end(event.error, partial=partial)))
         except DSDBError as error:
             if not self._body.is_begun or not document.can_tell_errors:
                 raise
@@ -272,7 +273,7 @@ class ResponseStream:
 
 def _is_small(series: Iterable[SeriesRows | SeriesBlock]) -> bool:
     """Whether the event loop encodes these rows itself, which takes less time than a change of threads."""
-    return sum(len(one) * len(one.columns) for one in in_any_order(series)) <= SMALL_ANSWER_CELLS
+    return sum([len(one) * len(one.columns) for one in in_any_order(series)]) <= SMALL_ANSWER_CELLS
 
 
 def _indented(indenter: Indenter | None, text: bytes) -> bytes:
