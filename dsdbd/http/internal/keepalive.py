@@ -19,14 +19,19 @@ KEEPALIVE_S = 1.0
 """Pause between keep-alive bytes; far below any sensible shard-mapper-timeout."""
 
 
+def detached(making: Coroutine[object, object, bytes]) -> asyncio.Future[bytes]:
+    """Start a task whose error has no reader if the other node disconnects."""
+    work = asyncio.ensure_future(making)
+    work.add_done_callback(lambda task: task.cancelled() or task.exception())
+    return work
+
+
 async def answer_when_done(request: web.Request, making: Coroutine[object, object, bytes]) -> web.StreamResponse:
     """The bytes that a coroutine makes; it goes on to its end when the other node has gone.
 
     An error within ``KEEPALIVE_S`` is raised, a later one is the end of the answer.
     """
-    work = asyncio.ensure_future(making)
-    # The error has no reader when the other node has gone.
-    work.add_done_callback(lambda task: task.cancelled() or task.exception())
+    work = detached(making)
     await asyncio.wait({work}, timeout=KEEPALIVE_S)
     if work.done():
         return web.Response(body=work.result())

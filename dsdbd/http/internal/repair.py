@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from typing import TYPE_CHECKING
 
@@ -9,7 +10,7 @@ from aiohttp import web
 
 from dsdbd.coordinator.statements.show_repairs import own_repairs
 from dsdbd.errors import Unavailable
-from dsdbd.http.internal.keepalive import answer_when_done
+from dsdbd.http.internal.keepalive import answer_when_done, detached
 from dsdbd.http.server.streaming import stream_body
 
 if TYPE_CHECKING:
@@ -45,6 +46,10 @@ class RepairHandlers:
     async def complete(self, request: web.Request, body: bytes) -> web.StreamResponse:
         """Complete this node's replica from the other owners before it is read with quorum."""
         return await answer_when_done(request, self._repair().read_repair.answer(body))
+
+    async def serve_complete(self, body: bytes) -> bytes:
+        """Do the work of ``complete``, which continues if the call is cancelled."""
+        return await asyncio.shield(detached(self._repair().read_repair.answer(body)))
 
     async def recent_writes(self, _request: web.Request, body: bytes) -> web.StreamResponse:
         """The shards that this node, as a coordinator, wrote to shortly before another one was lost."""

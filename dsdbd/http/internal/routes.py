@@ -127,7 +127,9 @@ class NodeApi:
         batches = NodeRoute("POST", _BATCHES, BATCHES_PATH, self._begin_batches)
         probes = NodeRoute("GET", re.compile("/cluster/pulse"), "/cluster/pulse", self._begin_probe)
         reads = NodeRoute("POST", _READ, "/internal/read", self._begin_read, is_read=True)
-        return NodeConnections(self._signatures, (reads, batches, writes, probes))
+        # Read repairs use the connections of reads, which one request for another route would hand over to aiohttp.
+        repairs = NodeRoute("POST", re.compile(COMPLETE_PATH), COMPLETE_PATH, self._begin_read_repair, is_read=True)
+        return NodeConnections(self._signatures, (reads, batches, writes, probes, repairs))
 
     def _begin_write(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)
@@ -144,6 +146,10 @@ class NodeApi:
     def _begin_read(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)
         return functools.partial(self._points.serve_read, refuse_behind=bool(path[1]))
+
+    def _begin_read_repair(self, _: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
+        self._check_member(headers)
+        return self._repair.serve_complete
 
     def _begin_probe(self, _: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)
