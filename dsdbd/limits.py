@@ -234,8 +234,8 @@ MAX_REMOTE_READ_BYTES = 64 << 20
 MAX_REMOTE_READ_BYTES_HELD = 256 << 20
 """The same of all that one node holds at once, four of the largest; a further one is refused with 503."""
 MAX_RUNNING_QUERIES = 1_000
-"""InfluxQL and SQL queries that run or wait on one node. Further queries are rejected with status 503, so that a
-flood of queries cannot exhaust the memory."""
+"""Queries that run or wait on one node. Further queries of stored points are rejected with status 503, so that a flood
+cannot exhaust the memory. Administrative statements still run."""
 MAX_ASYNC_QUERIES = 100
 """Requests with ``async=true`` that run on one node at once: no client waits for them, so nothing else limits them."""
 

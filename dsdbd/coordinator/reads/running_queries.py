@@ -65,19 +65,19 @@ class RunningQueries:
         stop: Callable[[str], None],
         *,
         most: int = 0,
-        is_limited: bool = True,
+        reads_points: bool = True,
         user: str = "",
         address: str = "",
         databases: Callable[[], tuple[str, ...] | None] | None = None,
     ) -> RunningQuery:
         """Add a query. ``most`` is how many there may be, this one included; 0 for any number.
 
-        Raises QueryCancelled if that limit is reached, and Overloaded at the fixed limit, unless not ``is_limited``.
+        Raises QueryCancelled if that limit is reached, and Overloaded at the fixed limit if the query ``reads_points``.
         """
-        if is_limited and 0 < most <= len(self._queries):
+        if 0 < most <= len(self._queries):
             self._refused += 1
             raise QueryCancelled(f"max-concurrent-queries limit exceeded({len(self._queries)}, {most})")
-        if is_limited and len(self._queries) >= MAX_RUNNING_QUERIES:
+        if reads_points and len(self._queries) >= MAX_RUNNING_QUERIES:
             self._refused += 1
             raise Overloaded(
                 f"the query was rejected because {MAX_RUNNING_QUERIES} queries are running or waiting on this node "

@@ -1,7 +1,7 @@
 """The slowest queries that ended at a node within the last hour, to find out why it was busy. Time is an argument.
 
 They are kept by sixths of an hour, each with its slowest, so that many slow queries at one time do not hide those of
-other times when they are forgotten. Small queries that are answered from memory at once never take long enough.
+other times when they are forgotten.
 """
 
 from __future__ import annotations

@@ -58,7 +58,7 @@ STATEMENTS = (
     'SELECT max(sum) FROM (SELECT sum(f) FROM "{m}" WHERE time > now() - 5h GROUP BY time(1h, now()))',
     'SELECT sample(f, 2) FROM "{m}" WHERE time > now() - 9h',
 )
-"""Statements that a prepared plan would answer incorrectly, if it captured the time of an earlier request."""
+"""Statements whose plans depend on the clock, the literals and the schema."""
 
 
 def rows_of(measurement: str, day: int, policy: str) -> list[tuple[str, int, dict[str, object]]]:

@@ -121,7 +121,7 @@ def test_a_name_can_be_a_tag_in_one_measurement_and_a_field_in_another(nodes: li
 
 def test_a_field_that_changed_its_type_is_counted_fully_and_omitted_values_are_reported(nodes: list[Daemon]) -> None:
     write(nodes[0], "power value=1.5 10", f"power value=2i {2 * WEEK_S}", f'power value="off" {4 * WEEK_S}')
-    for node in nodes * 4:  # repeated statements are candidates for prepared plans
+    for node in nodes * 4:  # repeated statements use cached plans and schemas
         for statement, rows, is_incomplete in (
             ("SELECT count(value) FROM power", [[3]], False),
             ("SELECT count(*), count(value::string), sum(value) FROM power", [[3, 1, 3.5]], False),

@@ -103,7 +103,7 @@ def test_every_format_has_the_same_rows(daemon: Daemon) -> None:
 
 
 def test_small_queries_that_repeat(daemon: Daemon) -> None:
-    """They are answered from a prepared plan, first by the general path and then by the fast one."""
+    """Repeated statements use a cached plan."""
     statement = "SELECT v FROM small"
     first = ask(daemon, statement)
     rows = json.loads(first)["results"][0]["series"][0]["values"]

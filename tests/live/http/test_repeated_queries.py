@@ -1,4 +1,4 @@
-"""Small queries that repeat are answered from a prepared plan: the answer equals that of an executed statement."""
+"""Repeated queries use cached statements and plans, and still reflect every change immediately."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ from tests.live.http.test_fast_path_writes import message as write_message
 
 pytestmark = [pytest.mark.slow]
 ROUNDS = 6
-"""The second execution prepares the plan, and the data may have to be read from a file once."""
+"""The first execution fills the caches."""
 START_S = 1_700_000_000
-EXECUTED = {"partial": "true"}
-"""A parameter with which no prepared plan is used; it changes no answer while every shard can be read."""
+EXECUTED = {"params": '{"unused": 1}', "consistency": "quorum"}
+"""These parameters bypass the cache of statement shapes and the shortcut for local shards."""
 
 
 @pytest.fixture(scope="module")
@@ -200,7 +200,7 @@ def test_chunks(daemon: Daemon) -> None:
     assert [chunks() for _ in range(ROUNDS)] == [executed] * ROUNDS
 
 
-def test_prepared_queries_are_counted(daemon: Daemon) -> None:
+def test_repeated_queries_are_counted(daemon: Daemon) -> None:
     def counted() -> int:
         for series in daemon.query("SHOW STATS")["results"][0]["series"]:
             figures = dict(zip(series["columns"], series["values"][0], strict=True))

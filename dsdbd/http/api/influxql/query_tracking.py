@@ -34,6 +34,7 @@ _GRACE_S = 1.0
 """How long the rest of an answer may take after its query was cancelled."""
 _UNLIMITED = (ast_show.ShowQueries, ast.KillQuery)
 """Statements that run beyond ``[cluster] max-concurrent-queries``, to find and end other queries."""
+_READS = (ast.Select, ast.Explain, ast_show.SchemaStatement)
 
 
 def log_statement(text: str, database: str, user: str | None, remote: str, request_id: str) -> None:
@@ -88,8 +89,8 @@ def tracked(
         database,
         node.clock.monotonic_s(),
         stop,
-        most=node.config.cluster.max_concurrent_queries,
-        is_limited=not unlimited,
+        most=0 if unlimited else node.config.cluster.max_concurrent_queries,
+        reads_points=any(isinstance(statement, _READS) for statement in statements),
         user=request.get(USER_NAME, ""),
         address=request.remote or "",
         databases=lambda: referenced_databases(statements, database),

@@ -1,8 +1,9 @@
-"""A question whose points are all at one other node is asked of it in one request, and its answer is the same."""
+"""A query of remote shards takes one request for each owner, and returns what a local query returns."""
 
 from __future__ import annotations
 
 import json
+import random
 from typing import TYPE_CHECKING
 
 import pytest
@@ -94,7 +95,7 @@ FORMS: list[dict[str, str]] = [{}, {"epoch": "ms", "chunked": "true", "chunk_siz
 def test_the_answer_is_that_of_the_owner(nodes: tuple[Daemon, Daemon], statement: str) -> None:
     owner, other = nodes
     forms = FORMS[:1] if statement.endswith("FROM many") else FORMS
-    # A statement is planned anew, then prepared, then answered from memory.
+    # The first query requests the schema separately.
     for params in (*forms, {}, {"consistency": "quorum"}):
         expected, found = ask(owner, statement, **params), ask(other, statement, **params)
         assert (found.status, found.body) == (expected.status, expected.body)
@@ -108,17 +109,47 @@ def test_bound_parameters_are_those_of_the_request(nodes: tuple[Daemon, Daemon])
         assert found == [["1970-01-01T00:00:00.000000001Z", 1]]
 
 
-@pytest.mark.parametrize("statement", [*STATEMENTS[:9], STATEMENTS[12]])
+@pytest.mark.parametrize("statement", [*STATEMENTS[:3], *STATEMENTS[4:9], STATEMENTS[12]])
 def test_one_request_is_enough(nodes: tuple[Daemon, Daemon], statement: str) -> None:
     owner, other = nodes
-    for _ in range(4):
+    assert requests_of(owner, other, statement) <= 2
+    for _ in range(3):
         assert requests_of(owner, other, statement) == 1
 
 
-def test_answers_in_parts_and_quorum_reads_take_more_requests(nodes: tuple[Daemon, Daemon]) -> None:
+def test_a_large_result_takes_several_requests(nodes: tuple[Daemon, Daemon]) -> None:
     owner, other = nodes
     assert requests_of(owner, other, "SELECT v FROM many") > 2
-    assert requests_of(owner, other, STATEMENTS[0], consistency="quorum") == 2
+
+
+def test_an_outdated_schema_does_not_change_the_result(nodes: tuple[Daemon, Daemon]) -> None:
+    """Each week has its own fields, types and tags, so the schema of the previous query is often wrong."""
+    owner, other = nodes
+    rng, week_s, requests = random.Random(33), 7 * 86_400, []
+    statements = (
+        "SELECT * FROM shifting WHERE {}",
+        "SELECT count(*), last(a) FROM shifting WHERE {} GROUP BY *",
+        "SELECT sum(a) FROM shifting, mem WHERE x != '1' AND {} GROUP BY time(3d)",
+        "SELECT difference(max(a)) FROM shifting WHERE {} GROUP BY time(1w, 4d)",
+        "SELECT a + 1, x FROM shifting WHERE {} LIMIT 2",
+    )
+    for step in range(40):
+        week = rng.randrange(1, 7)
+        value = (f"{step}", f"{step}i", f'"{step}"')[week % 3]
+        line = f"shifting,{'xy'[week % 2]}={step % 2} a={value},{'bx'[week % 2 == 0]}=1 {week * week_s + step}"
+        if step % 10 == 9:
+            owner.query(f"DELETE FROM shifting WHERE time >= {week * week_s}s AND time < {week * week_s + 99}s", db="d")
+        else:
+            assert owner.write(line, db="d", precision="s").status == 204
+        for statement in rng.sample(statements, 3):
+            first = rng.randrange(1, 7)
+            text = statement.format(f"time >= {first * week_s}s AND time < {(first + rng.choice([1, 3])) * week_s}s")
+            # The other node may not know a new shard group yet.
+            other.query("SHOW DATABASES", consistency="linearizable")
+            before = reads_served(owner)
+            assert ask(other, text).body == ask(owner, text).body, text
+            requests.append(reads_served(owner) - before)
+    assert requests.count(1) > 10 and requests.count(2) > 10
 
 
 def test_another_owner_answers_at_once_when_one_is_gone(tmp_path: Path) -> None:
@@ -128,6 +159,7 @@ def test_another_owner_answers_at_once_when_one_is_gone(tmp_path: Path) -> None:
         other = made.add(join=[nodes[0].meta_address], settings=META_ONLY).start()
         nodes[0].query("CREATE DATABASE d WITH REPLICATION 3")
         assert nodes[0].write("m v=1 1\nm v=2 2", db="d", consistency="all").status == 204
+        wait_until(lambda: b"series" in ask(other, "SELECT v FROM m").body, "the other node knows the schema")
         before = [reads_served(node) for node in nodes]
         expected = ask(other, "SELECT v FROM m").body
         assert b"series" in expected

@@ -1,0 +1,51 @@
+"""Patterns that only list strings are recognized exactly: RE2 is the reference."""
+
+from __future__ import annotations
+
+import random
+
+import re2
+
+from dsdbd.model.predicate import literal_alternatives
+
+PIECES = [
+    "a",
+    "b",
+    "é",
+    "-",
+    " ",
+    "\n",
+    "|",
+    "|",
+    r"\.",
+    r"\-",
+    "\\\\",
+    r"\|",
+    r"\$",
+    r"\_",
+    r"\d",
+    ".",
+    "*",
+    "(",
+    ")",
+    "$",
+]
+
+
+def test_patterns_of_grafana():
+    assert literal_alternatives("^web007$") == ("web007",)
+    assert literal_alternatives(r"^(a\.example|b\-1|\/var)$") == ("a.example", "b-1", "/var")
+    assert [literal_alternatives(one) for one in ("^a|b$", "^(a|)$", "^$", "^a", "(?i)^a$", "^a$\n")] == [None] * 6
+
+
+def test_listed_strings_are_exactly_those_that_match():
+    rng, recognized = random.Random(1), 0
+    for _ in range(5_000):
+        body = "".join(rng.choices(PIECES, k=rng.randint(1, 4)))
+        pattern = rng.choice(["^{}$", "^({})$"]).format(body)
+        texts = literal_alternatives(pattern)
+        if texts is not None:
+            recognized += 1
+            for text in {"", "a", body, *texts, *(one + end for one in texts for end in "a\n")}:
+                assert (re2.search(pattern, text) is not None) == (text in texts), (pattern, text)
+    assert recognized > 1_000
