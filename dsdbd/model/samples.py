@@ -21,6 +21,7 @@ from dsdbd.model.words import NO_TEXTS, column_of, words_of
 
 _LEAST_COLUMNS, _VALUES_EACH = 8, 64
 """A table of samples is made for at least so many columns, with at most so many values each on average."""
+_MAX_BODIES = 8
 
 
 class Target(NamedTuple):
@@ -257,9 +258,12 @@ def _part(samples: Samples, fields: Sequence[SampledField], at: Int64s, rows: In
     return Part(rows, series_index[rows], samples.time_ns[at], columns)
 
 
-def are_small(columns: int, values: int) -> bool:
-    """Whether tables with so many columns and values in all take longer than one table of samples."""
-    return columns >= _LEAST_COLUMNS and values <= _VALUES_EACH * columns
+def are_small(columns: int, values: int, bodies: int = 1) -> bool:
+    """Return whether tables with these total numbers of columns and values take longer than one table of samples.
+
+    A few ``bodies`` that are parsed together have the layout that each would have alone.
+    """
+    return columns >= _LEAST_COLUMNS and values <= _VALUES_EACH * columns * min(bodies, _MAX_BODIES)
 
 
 def count_rows(points: Iterable[Points]) -> int:

@@ -56,7 +56,10 @@ _RELEASE_PERCENT = 80
 """The part of the exhaustion threshold above which memory is released."""
 _COLLECT_PAUSE_FACTOR = 20
 """Garbage collections under pressure are this many times their duration apart."""
-_MEASUREMENT_AGE_S = 0.005
+_MIN_MEASUREMENT_AGE_S, _MAX_MEASUREMENT_AGE_S = 0.005, 0.1
+_MAX_GROWTH_BYTES_PER_S = 8 << 30
+"""Memory is measured again before it can have reached the release threshold at this rate. A measurement costs a tenth
+of a small write."""
 _RELEASE_INTERVAL_S = 0.1
 _WARNING_S = 5.0
 
@@ -128,9 +131,10 @@ class MemoryBudget:
     def release_if_short(self, size_bytes: int = 0) -> None:
         """Release memory if an allocation of this size would bring the node close to its budget. Hold no lock."""
         now_s = time.monotonic()
-        if now_s - self._measured_s > _MEASUREMENT_AGE_S:
-            self._measured_s, self._used_bytes = now_s, self.measured_bytes()
         release_above_bytes = self._threshold_bytes * _RELEASE_PERCENT // 100 - size_bytes
+        safe_s = min((release_above_bytes - self._used_bytes) / _MAX_GROWTH_BYTES_PER_S, _MAX_MEASUREMENT_AGE_S)
+        if now_s - self._measured_s > max(safe_s, _MIN_MEASUREMENT_AGE_S):
+            self._measured_s, self._used_bytes = now_s, self.measured_bytes()
         # Only a caller that would be rejected waits for a release in another thread.
         is_exhausted = self._used_bytes + size_bytes > self._threshold_bytes
         if self._used_bytes > release_above_bytes and self._releasing.acquire(blocking=is_exhausted):

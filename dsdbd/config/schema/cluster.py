@@ -65,7 +65,7 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
         integer(
             "max-remote-write-connections",
             16,
-            "Connections to each node that carry writes; one batch at a time goes over each, further ones wait.",
+            "Connections to each node that carry writes; each has one request at a time, and further requests wait.",
             least=1,
             most=1000,
         ),

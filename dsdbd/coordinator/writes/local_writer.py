@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import itertools
 from concurrent.futures import Future
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
+
+import msgspec
 
 from dsdbd.coordinator.writes.backpressure import wait_for_memory
 
@@ -25,7 +27,7 @@ Results = list[BaseException | None]
 """For each batch, None if the owner has it on stable storage, and otherwise the error."""
 
 
-class LocalBatch(NamedTuple):
+class LocalBatch(msgspec.Struct):
     """A batch for a local shard, both decoded and encoded."""
 
     key: ShardKey
@@ -104,7 +106,7 @@ class LocalWriter:
             return _failed(self._node.shards.not_owner(one.key.shard_id))
         self._repair.crashed_coordinators.note_write(one.key.shard_id)
         try:
-            return store.submit(*one, is_admitted=is_admitted)
+            return store.submit(one.key, one.batch, one.encoded, is_admitted=is_admitted)
         except Exception as error:  # every batch needs a result
             return _failed(error)
 

@@ -10,7 +10,7 @@ import asyncio
 import enum
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 import numpy as np
 import structlog
@@ -363,9 +363,10 @@ class PointsWriter:
         ``hint``: the owner that is missing the batch. This node then writes a hint and does not store the points.
         """
         if hint is None:
-            (error,) = await self.receive_all([ShardBatch(shard_id, encoded, True)], metadata_index, floor)
-            if error is not None:
-                raise error
+            results = await self.receive_all([ShardBatch(shard_id, encoded, True)], metadata_index, floor)
+            if results[0] is not None:
+                # In a local variable, the error and this frame would form a cycle that keeps the batch in memory.
+                raise cast("BaseException", results.pop())
             return
         await self._catch_up(metadata_index)
         key = key_of(self._place(shard_id))

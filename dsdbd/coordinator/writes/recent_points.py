@@ -25,6 +25,8 @@ SLICES = 5
 """Together ten seconds, the interval in which most agents write: a shorter time would show each only now and then."""
 _MOST_COUNTED_FIELDS = 20_000
 """In a slice: to count so many takes some milliseconds of the event loop."""
+_MAX_UNCOUNTED_SAMPLES = 1_024
+"""Small writes are counted together, which takes a fraction of the time because the code is in the CPU's caches."""
 _WEIGHT = 8
 _GOLDEN_RATIO = 0.618033988749895
 """Its multiples, without their whole parts, have no rhythm: clients that take turns are counted alike."""
@@ -80,6 +82,8 @@ class RecentPoints:
         self.senders: RecentCounts[str] = RecentCounts()
         self._counted_fields = 0
         self._turn = 0.0
+        self._uncounted: list[tuple[str, Samples, int]] = []
+        self._uncounted_samples = 0
 
     def add(self, database: str, points: Sequence[Points]) -> None:
         """Count points by measurement."""
@@ -87,11 +91,20 @@ class RecentPoints:
         if type(points) is Samples:
             weight = self._weight(len(points.fields))
             if weight:
-                for measurement, count in points.counts():
-                    now[database, measurement[:MAX_COUNTED_NAME_CHARS]] += count * weight
+                self._uncounted.append((database, points, weight))
+                self._uncounted_samples += len(points.time_ns)
+                if self._uncounted_samples > _MAX_UNCOUNTED_SAMPLES:
+                    self._count_samples()
             return
         for part in points:
             now[database, part.measurement[:MAX_COUNTED_NAME_CHARS]] += len(part.time_ns)
+
+    def _count_samples(self) -> None:
+        now = self.measurements.now
+        for database, samples, weight in self._uncounted:
+            for measurement, count in samples.counts():
+                now[database, measurement[:MAX_COUNTED_NAME_CHARS]] += count * weight
+        self._uncounted, self._uncounted_samples = [], 0
 
     def _weight(self, fields: int) -> int:
         """For how many writes of samples one counts: where there are many, one of eight for all."""
@@ -103,6 +116,7 @@ class RecentPoints:
 
     def end_slice(self, took_s: float) -> None:
         """Begin the next slice; the present one took so long."""
+        self._count_samples()
         self._counted_fields = 0
         self.measurements.end_slice(took_s)
         self.senders.end_slice(took_s)

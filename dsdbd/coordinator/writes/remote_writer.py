@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -52,7 +52,7 @@ class ShardBatch(msgspec.Struct, array_like=True, frozen=True, dict=True):
         return known["sha256"]
 
 
-class _Waiting(NamedTuple):
+class _Waiting(msgspec.Struct):
     batches: Sequence[ShardBatch]
     size_bytes: int
     done: Callable[[Results], None]
@@ -77,7 +77,7 @@ class RemoteWriter:
         self._detector = detector
         self._handoff = handoff
         self._queues: dict[int, _OwnerQueue] = {}
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: set[asyncio.Task[None] | None] = set()
         self._bytes = ByteBudget(limits.MAX_REPLICATION_BYTES_HELD, "points on their way to other owners")
         self._bytes.fit_into(node.memory, Share.REQUESTS)
 
@@ -103,9 +103,7 @@ class RemoteWriter:
             queue.timer.cancel()
         waiting, queue.waiting, queue.size_bytes, queue.timer = queue.waiting, [], 0, None
         queue.in_flight += 1
-        task = asyncio.get_running_loop().create_task(self._send(owner, queue, waiting))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks.add(asyncio.get_running_loop().create_task(self._send(owner, queue, waiting)))
 
     async def _send(self, owner: int, queue: _OwnerQueue, waiting: list[_Waiting]) -> None:
         batches = [batch for one in waiting for batch in one.batches]
@@ -123,6 +121,7 @@ class RemoteWriter:
         finally:
             self._bytes.give_back(size_bytes)
             queue.in_flight -= 1
+            self._tasks.discard(asyncio.current_task())
         if queue.waiting:
             self._flush(owner, queue)
         elif not queue.in_flight:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 import msgspec
 import structlog
@@ -81,7 +81,7 @@ class WriteStats(msgspec.Struct):
         }
 
 
-class ShardWrite(NamedTuple):
+class ShardWrite(msgspec.Struct):
     """The part of a write that belongs to one shard."""
 
     key: ShardKey
@@ -139,23 +139,14 @@ class ReplicaWriter:
         if writes:
             self._send_to_owners(writes)
             await self._wait(ready, writes, timeout_s)
-        failures = [
-            OutcomeUnknown(timeout_message(write.key.shard_id, timeout_s, write.count.confirmed, write.count.required))
-            if verdict is Verdict.PENDING
-            else write.count.failure(write.key.shard_id)
-            for write in writes
-            if (verdict := write.count.verdict()) is not Verdict.STORED
-        ]
-        if len(owned) < len(parts):
-            orphans = [part.key.shard_id for part in parts if not part.shard.owners]
-            failures += [ShardUnavailable(f"shard {one} has no owner; add a data node") for one in orphans]
-        if failures:
-            raise combined_error(failures, len(parts))
+        if len(writes) < len(parts) or any(write.count.verdict() is not Verdict.STORED for write in writes):
+            # In a local variable, the error and this frame would form a cycle that keeps the batches in memory.
+            raise _error_of(parts, writes, timeout_s)
 
     def _begin(
         self, part: ShardWrite, consistency: Consistency | None, on_decided: Callable[[], None], *, is_new: bool
     ) -> ReplicatedBatch:
-        key, shard, batch, encoded = part
+        key, shard, batch, encoded = part.key, part.shard, part.batch, part.encoded
         owners = len(shard.owners)
         takes_hints = shard.owners != (self._node.data_id,) or bool(shard.incoming)
         hints_count = consistency is Consistency.ANY and takes_hints and self._hints.is_durable()
@@ -428,3 +419,17 @@ class ReplicaWriter:
             await asyncio.wait(write.receivers)
             for node_id in write.missed_by_receivers:
                 await self._hints.write(node_id, write)
+
+
+def _error_of(parts: Sequence[ShardWrite], writes: Sequence[ReplicatedBatch], timeout_s: float) -> DSDBError:
+    """Return the error of a write of which at least one part is not confirmed."""
+    failures: list[DSDBError] = []
+    for write in writes:
+        shard_id, count = write.key.shard_id, write.count
+        if count.verdict() is Verdict.PENDING:
+            failures.append(OutcomeUnknown(timeout_message(shard_id, timeout_s, count.confirmed, count.required)))
+        elif count.verdict() is not Verdict.STORED:
+            failures.append(count.failure(shard_id))
+    orphans = [part.key.shard_id for part in parts if not part.shard.owners]
+    failures += [ShardUnavailable(f"shard {shard_id} has no owner; add a data node") for shard_id in orphans]
+    return combined_error(failures, len(parts))

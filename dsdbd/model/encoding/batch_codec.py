@@ -59,6 +59,8 @@ _FORMAT_SAMPLES = 6
 """Format whose only entry holds ``Samples``; its measurement is empty."""
 _PACKED_TABLES = 8
 """Batches of so many tables are packed: most of their bytes are the heads of the tables, which are nearly the same."""
+_MAX_PACKED_TABLE_BYTES = 8 << 10
+"""Tables of a larger average size consist mostly of values, which take longer to compress than to write."""
 _PACKED_SAMPLES_BYTES = 4 << 10
 """Samples of so many bytes are packed, to a fourth or less: their series have most of their tags in common."""
 _MAX_PACKED_BYTES = 1 << 20
@@ -166,7 +168,7 @@ def encode_batch(batch: Batch, *, may_pack: bool = False) -> bytes:
         items = [_WirePoints(p.measurement, list(p.series), encode_points(p)) for p in batch.points]
         own = any(points.versions is not None for points in batch.points)
         encoded = _encoder.encode(_WireBatch(_FORMAT_VERSIONS if own else _FORMAT, batch.version, items))
-        is_packed = len(items) >= _PACKED_TABLES
+        is_packed = len(items) >= _PACKED_TABLES and len(encoded) <= _MAX_PACKED_TABLE_BYTES * len(items)
     if not may_pack or not is_packed or len(encoded) > _MAX_PACKED_BYTES:
         return encoded
     packed = len(encoded).to_bytes(4, "little") + _packer.compress(encoded, asbytes=True)

@@ -161,8 +161,9 @@ def read_bodies(bodies, int64_t unit_ns, list rows):
     bodies = list(bodies)
     try:
         _read(reader, bodies, rows)
+        is_small = are_small(reader.part_fields.size(), reader.words.size(), len(bodies))
         parsed = Parsed(
-            _samples(reader) if are_small(reader.part_fields.size(), reader.words.size()) else _tables(reader),
+            _samples(reader) if is_small else _tables(reader),
             tuple([_error(line, unit_ns) for line in reader.errors]),
             tuple([_error(line, unit_ns) for line in reader.conflicts]),
             reader.rows.size(),

@@ -62,7 +62,7 @@ def read_bodies(bodies: Sequence[tuple[bytes, int]], unit_ns: int, rows: list[in
     values = sum(len(names) * len(held) for found in found_rows for names, held in found.rows.items())
     return Parsed(
         samples_of(found_rows)
-        if are_small(columns, values)
+        if are_small(columns, values, len(bodies))
         else tuple(points for found in found_rows for points in found.points()),
         tuple(errors.first),
         tuple(conflicts.first),

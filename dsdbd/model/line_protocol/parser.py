@@ -51,6 +51,9 @@ def parse_bodies(bodies: Sequence[tuple[bytes, int]], *, unit_ns: int, rows: lis
 
 
 def _as_text(body: bytes) -> bytes:
+    # Two letters start neither a comment nor UTF-16, and every byte order mark of UTF-8 has 0xEF.
+    if body[:2].isalpha() and 0xEF not in body:
+        return body
     try:
         return _with_line_ends(to_utf8(body))
     except TextError as error:

@@ -130,7 +130,10 @@ class CatalogEntry:
     def numbers(self, keys: Sequence[bytes]) -> Int64s:
         """As ``number`` for several series, in their order."""
         if self._index is None and len(self._new) + len(keys) <= _MOST_NEW and type(keys) is not EncodedKeys:
-            return np.array([self.number(key) for key in keys], np.int64)
+            try:
+                return np.fromiter(map(self._new.__getitem__, keys), np.int64, len(keys))
+            except KeyError:
+                return np.array([self.number(key) for key in keys], np.int64)
         return self.index.numbers(keys)
 
     def contains(self, keys: Sequence[bytes]) -> Bools:

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
+import msgspec
 import structlog
 
 from dsdbd.coordinator.writes.consistency import client_error
@@ -41,7 +42,7 @@ _SPECIAL_STARTS = frozenset(b"{ \t\n\r\x0b\x0c" + GZIP_MAGIC[:1])
 """A body that starts with one of these bytes can be JSON or gzip, which only the handler recognizes."""
 
 
-class _Write(NamedTuple):
+class _Write(msgspec.Struct):
     body: bytes
     now_ns: int
     """The timestamp of lines that have none. It is also used if the body is stored again, separately."""
@@ -77,7 +78,7 @@ class WriteCoalescer:
         self._stats = stats
         self._store_alone = store_alone
         self._queues: dict[Target, _Queue] = {}
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: set[asyncio.Task[None] | None] = set()
 
     @staticmethod
     def accepts(body: bytes) -> bool:
@@ -106,7 +107,6 @@ class WriteCoalescer:
         """Store the next group after this iteration of the event loop, which can read more bodies."""
         queue.current = task = asyncio.get_running_loop().create_task(self._store_group(target, queue))
         self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
 
     async def _store_group(self, target: Target, queue: _Queue) -> None:
         if queue.timer is not None:
@@ -124,7 +124,9 @@ class WriteCoalescer:
             elif group and (result := await self._store_together(target, group, size_bytes)) is not Together.STORED:
                 await asyncio.gather(*(self._store_separately(target, write, result) for write in group))
         finally:
-            if queue.current is asyncio.current_task():
+            task = asyncio.current_task()
+            self._tasks.discard(task)
+            if queue.current is task:
                 if queue.writes:
                     self._start(target, queue)
                 else:
