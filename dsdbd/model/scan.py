@@ -21,6 +21,8 @@ from dsdbd.model.string_dictionary import StringDictionary
 
 _FEW = 64
 """Up to so many series are handled without Arrow, whose calls would take longer."""
+_MARK_STEP = 1 << 16
+"""After this many series, all values of a tag that has few of them have usually been seen."""
 
 
 class TagColumn(msgspec.Struct, frozen=True):
@@ -44,7 +46,10 @@ class TagColumn(msgspec.Struct, frozen=True):
         if len(self.codes) <= _FEW:
             return [self.values[code] for code in dict.fromkeys(self.codes.tolist()) if code >= 0]
         marks = np.zeros(len(self.values) + 1, dtype=np.bool_)
-        marks[self.codes] = True  # -1 marks the last one
+        for start in range(0, len(self.codes), _MARK_STEP):
+            marks[self.codes[start : start + _MARK_STEP]] = True  # -1 marks the last one
+            if len(marks) <= _MARK_STEP and marks[:-1].all():
+                break
         return StringDictionary.of(self.values).take(np.flatnonzero(marks[:-1]))
 
 
