@@ -103,8 +103,9 @@ class Store:
         self.live_catalogs = LiveCatalogs(settings.live_catalog_bytes)
         self._problems = Problems(_MAX_PROBLEMS)
         self.index = StoreIndex(settings, self.shards, self.shard, self._move, self.measurement_cache)
+        is_listing = self.live_catalogs.is_in_use
         self._resources = ShardResources(
-            settings, self._cache, self._report, on_damaged, file_format, self.index.memory
+            settings, self._cache, self._report, on_damaged, file_format, self.index.memory, is_listing
         )
         self._counts = {"writes": 0, "rows": 0, "overloaded": 0, "disk_full": 0}
         self._threads: list[threading.Thread] = []

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import threading
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 import msgspec
 
@@ -44,6 +45,20 @@ class LiveCatalogs:
         self._lock = threading.Lock()
         self._catalogs: OrderedDict[tuple[int, ...], LiveCatalog] = OrderedDict()
         self._size_bytes = 0
+        self._users: set[int] = set()
+
+    @contextlib.contextmanager
+    def in_use(self) -> Iterator[None]:
+        """Mark the block in which this thread executes a SHOW statement."""
+        self._users.add(threading.get_ident())
+        try:
+            yield
+        finally:
+            self._users.discard(threading.get_ident())
+
+    def is_in_use(self) -> bool:
+        """Return whether any thread is inside ``in_use``."""
+        return bool(self._users)
 
     def current(self, shards: Sequence[ShardSchema]) -> LiveCatalog:
         """Return the live catalog of shards that share a series catalog. Raises OSError, Overloaded, WouldBlock."""

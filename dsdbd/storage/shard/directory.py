@@ -151,6 +151,7 @@ class ShardResources(msgspec.Struct, frozen=True):
 
     ``on_problem`` gets a sentence for the operator, ``on_damaged`` the id of a shard that has lost rows to a damaged
     file. ``file_format`` gives that of new segments: an earlier one while nodes that read no other may get the files.
+    ``is_listing`` returns whether a SHOW statement is reading shards.
     """
 
     settings: StoreSettings
@@ -159,6 +160,7 @@ class ShardResources(msgspec.Struct, frozen=True):
     on_damaged: Callable[[int], None] = lambda _: None
     file_format: Callable[[], int] = lambda: FORMAT
     series_memory: SeriesMemory | None = None
+    is_listing: Callable[[], bool] = lambda: False
 
 
 class ShardDirectory:

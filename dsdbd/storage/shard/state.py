@@ -44,6 +44,8 @@ _FEW_VALUES = 4_096
 """Measurements with more values in dense rows are not read together with others."""
 _UNCHANGED = -1
 """Stands for the count of changes of measurements that had none since the start."""
+_PAUSE_S, _MAX_PAUSES = 0.01, 50
+"""Background indexing of a segment pauses at most this long and this often for SHOW statements."""
 _MEASUREMENT_BYTES, _SEGMENT_BYTES, _RUN_BYTES, _COLUMN_BYTES = 1_500, 4_000, 56, 48
 """Memory of a measurement in a shard, of an open segment, of each series in it, and of a column of a shared segment."""
 
@@ -126,6 +128,7 @@ class ShardState:
         self.small_digests: SmallDigests | None = None
         self._inherited: ShardContents | None = None
         self._is_retired = False
+        self._is_index_awaited = False
         self._successor: ShardState | None = None
         """Only set if this state was retired before its files were known."""
         self.log_id = log_id
@@ -562,12 +565,14 @@ class ShardState:
         measurement = self.made.get(name)
         return measurement is not None and any(segment.run_series is None for segment in tuple(measurement.segments))
 
-    def number_series(self, name: str, *, is_required: bool = False) -> None:
+    def number_series(self, name: str, *, is_required: bool = False, in_background: bool = False) -> None:
         """Add the series of newly opened segments to the index, which reads their tag columns once.
 
         Raises OSError. Raises Overloaded if the series index has no room, unless ``is_required``.
         """
         self.load(is_required=is_required)
+        if not in_background and self.has_unnumbered_series(name):
+            self._is_index_awaited = True
         # A second thread waits here instead of reading the same files once more.
         with self.numbering_lock:
             with self.lock:
@@ -590,17 +595,20 @@ class ShardState:
                 self.file_changes += 1
                 self.unpin(segments)
 
-    def number_all_series(self, is_stopped: Callable[[], bool] = lambda: False) -> None:
-        """Add the series of all files to the index, even if it is short of memory. Raises OSError."""
+    def number_all_series(self, is_stopped: Callable[[], bool] | None = None) -> None:
+        """Add the series of all files to the index, even if it is short of memory. Raises OSError.
+
+        Background threads pass ``is_stopped``. They yield to SHOW statements unless another thread needs the index.
+        """
         if self.is_numbered:
             return
         self.load(is_required=True)
         with self.lock:
             names = list(self.made)
         for name in names:
-            if is_stopped() or self.dropped:
+            if self.dropped or (is_stopped is not None and is_stopped()):
                 return
-            self.number_series(name, is_required=True)
+            self.number_series(name, is_required=True, in_background=is_stopped is not None)
         with self.lock:
             # A file can have been adopted in the meantime.
             self.is_numbered = all(segment.run_series is not None for segment in self.segments())
@@ -611,8 +619,13 @@ class ShardState:
         except CorruptData as error:
             self.quarantine(measurement, DamagedBlock(error.message, segment))
             return
-        numbers = []
+        numbers: list[Int64s] = []
+        pauses = _MAX_PAUSES
         for add_step in measurement.index.steps_of_columns(name, tags):
+            # SHOW can read the run tables instead, but each step would make it wait for the lock and for the GIL.
+            while numbers and pauses and not self._is_index_awaited and self._resources.is_listing():
+                time.sleep(_PAUSE_S)
+                pauses -= 1
             # Writes and queries get the lock between the steps.
             with self.lock:
                 numbers.append(add_step())

@@ -18,17 +18,21 @@ from dsdbd.model.columns import Batch
 from dsdbd.model.digest import TimeRanges
 from dsdbd.model.predicate import TagEquals
 from dsdbd.model.samples import Samples, Target
+from dsdbd.model.scan import TagColumn
 from dsdbd.model.series import Series
 from dsdbd.query import show_finish, show_partial
 from dsdbd.query.tables.series_rows import iterate_series
 from dsdbd.storage import CatalogReader, Shard, ShardKey, ShardSet, ShardSpan, Store
 from dsdbd.storage.blocks.tombstone import Tombstone
+from dsdbd.storage.index.hash_table import STEP
 from dsdbd.storage.live_catalog.cache import LiveCatalogs
 from dsdbd.storage.live_catalog.reader import MAX_LISTED_STRINGS
 from dsdbd.storage.nonblocking import WouldBlock, nonblocking
 from dsdbd.storage.reading.measurement_cache import MeasurementCache
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
+from dsdbd.storage.segment.column_cache import ColumnCache
 from dsdbd.storage.settings import StoreSettings
+from dsdbd.storage.shard.directory import ShardResources
 from tests.query.query_engine import parse_one
 from tests.storage.storage_model import make_batch, make_shard, open_store, scan, series_of
 
@@ -325,6 +329,31 @@ def test_tags_are_listed_without_the_index_after_a_restart(tmp_path: Path, count
     assert not any(segment.pins for segment in shard.state.segments())
     assert show("SHOW SERIES CARDINALITY", [shard], catalogs) == {"": [(count,)]}
     assert {text: show(text, [shard], catalogs) for text in expected} == expected
+
+
+@pytest.mark.parametrize("in_background", [True, False])
+def test_only_background_indexing_yields_to_show(tmp_path: Path, in_background: bool) -> None:
+    shard = make_shard(tmp_path, pytest.fail)
+    insert(shard, make_batch(1, [(f"h{number}", WIDTH, {"f": 1.0}) for number in range(STEP + 1)]))
+    shard.flush()
+    polls: list[None] = []
+
+    def is_listing() -> bool:
+        polls.append(None)
+        return True
+
+    resources = ShardResources(StoreSettings(), ColumnCache(1 << 20), pytest.fail, is_listing=is_listing)
+    state = Shard(key_of(1), tmp_path, resources).state
+    state.number_all_series((lambda: False) if in_background else None)
+    assert state.catalog.series_count == STEP + 1, "a SHOW that never ends does not prevent indexing"
+    assert (len(polls) > 1) == in_background
+
+
+def test_tag_value_of_only_the_last_series_is_listed() -> None:
+    codes = np.zeros(200_000, np.int32)
+    codes[-1] = 2
+    assert TagColumn(codes, ("a", "unused", "b")).distinct().to_pylist() == ["a", "b"]
+    assert TagColumn(codes // 2, ("a", "b")).distinct().to_pylist() == ["a", "b"]
 
 
 def test_segment_with_a_corrupt_run_table_is_quarantined(tmp_path: Path) -> None:

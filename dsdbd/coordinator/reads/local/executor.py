@@ -87,8 +87,10 @@ class LocalExecutor:
             return self._run_plan(request, plan or requested_plan(request), readers, cancelled)
         if request.kind == "show":
             statement = cast("ast_show.SchemaStatement", parse(request.argument.decode())[0])
-            catalogs = [CatalogReader(reader, self._storage.require().live_catalogs) for reader in readers]
-            return query.show_partial(statement, catalogs, request.now_ns, cancelled)
+            catalogs = self._storage.require().live_catalogs
+            with catalogs.in_use():
+                listed = [CatalogReader(reader, catalogs) for reader in readers]
+                return query.show_partial(statement, listed, request.now_ns, cancelled)
         raise RequestError(f"unknown kind of read request {request.kind!r}; run equal versions on all nodes")
 
     def _run_plan(
