@@ -5,7 +5,15 @@ class RowWriter:
 
     def __init__(self, columns: list[Any]) -> None: ...
     def write(
-        self, starts: Any, heads: list[bytes], tail: bytes, start: int, stop: int, size: int, most_bytes: int
+        self,
+        starts: Any,
+        heads: list[bytes],
+        tail: bytes,
+        start: int,
+        stop: int,
+        size: int,
+        most_bytes: int,
+        separator: bytes = b",",
     ) -> tuple[bytes, int]:
         """Return the text of the rows from ``start`` and the next row, which is ``stop`` unless the text is too long.
 

@@ -29,6 +29,7 @@ cdef extern from "row_writer.hpp" namespace "json_rows" nogil:
         int64_t rows
         vector[string] heads
         string tail
+        char separator
     int64_t write_rows(string&, vector[Column]&, Series&, int64_t, int64_t, size_t) except +
 
 cdef int64_t CELLS_WITH_GIL = 4_096
@@ -73,12 +74,16 @@ cdef class RowWriter:
         self.held.append(data)
         return found
 
-    def write(self, starts, list heads, bytes tail, int64_t start, int64_t stop, int64_t size, size_t most_bytes):
+    def write(
+        self, starts, list heads, bytes tail, int64_t start, int64_t stop, int64_t size, size_t most_bytes,
+        bytes separator=b",",
+    ):
         cdef string out
         cdef Series series
         cdef int64_t row
         series.starts, series.count, series.rows, series.tail = <const int64_t*> self.address(starts), len(starts), size, tail
         series.heads = heads
+        series.separator = separator[0]
         out.reserve(24 * self.columns.size() * (stop - start))
         # Releasing the GIL can delay a small result for longer than writing it takes.
         if (stop - start) * <int64_t> self.columns.size() > CELLS_WITH_GIL:

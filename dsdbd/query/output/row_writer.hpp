@@ -184,6 +184,8 @@ struct Series {
     int64_t count = 0, rows = 0;
     std::vector<std::string> heads;
     std::string tail;
+    // Between the rows of a series.
+    char separator = ',';
 };
 
 // Appends the rows from `start` until `stop`, or until there are `most_bytes`. Returns the next row.
@@ -204,7 +206,7 @@ inline int64_t write_rows(std::string& out, std::vector<Column>& columns, const 
         }
         out += ']';
         if (row + 1 == (next < series.count ? series.starts[next] : series.rows)) out += series.tail;
-        else out += ',';
+        else out += series.separator;
     }
     return row;
 }

@@ -83,9 +83,10 @@ def json_arrays(batch: Any, unit_ns: int) -> Iterator[bytes] | None:
 
 
 def _pieces(writer: Any, rows: int) -> Iterator[bytes]:
-    start, line_ends = 0, np.full(ENCODE_ROWS, ord("\n"), np.uint8)
+    start, no_series = 0, np.empty(0, np.int64)
     while start < rows:
-        text, start = writer.write(line_ends, start, min(start + ENCODE_ROWS, rows), _PIECE_BYTES)
+        stop = min(start + ENCODE_ROWS, rows)
+        text, start = writer.write(no_series, [], b"\n", start, stop, rows, _PIECE_BYTES, b"\n")
         yield text
 
 
