@@ -32,6 +32,7 @@ class Cancellation:
         self.options = ReadOptions() if options is None else options
         self.reason = INTERRUPTED
         self.points = PointBudget()
+        self.fetches = 0
         self.observer: Observer | None = None
         # A plain flag instead of an Event: threads only read it, and each request costs less.
         self._set = False

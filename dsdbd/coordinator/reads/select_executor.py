@@ -142,6 +142,9 @@ class SelectExecutor:
 
     async def fetch(self, step: query.Fetch, cancelled: Cancellation) -> PartialResult | None:
         """Return the merged partial result of all shards; None if a node has too many rows."""
+        cancelled.fetches += 1
+        if cancelled.fetches > 1:  # Many small fetches must not block the event loop either.
+            await self._threads.wait_for_turn(cancelled)
         answers: list[OwnerAnswer] = [] if step.onto is None else [step.onto]
         kind, times = "groups" if step.groups else "select", query.read_range(step.plan)
         for source in step.plan.sources:

@@ -19,7 +19,7 @@ from dsdbd.storage.measurement.head_table import READER_ROWS, HeadTable, is_spar
 from dsdbd.storage.measurement.measurement import Measurement
 from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.measurement.shared_rows import SharedRows
-from dsdbd.storage.nonblocking import check_may_read, check_may_scan, locked
+from dsdbd.storage.nonblocking import check_may_read, check_may_scan, check_may_wait, locked
 from dsdbd.storage.scan.block_reader import BlockReader, ScanSource
 from dsdbd.storage.scan.kernel import IS_COMPILED, compiled_scan
 from dsdbd.storage.scan.run_selection import RunLookup, WantedSeries
@@ -34,6 +34,8 @@ _SMALL_ROWS = 1_024
 _LOOSE_ROW_BYTES = 32
 _MAX_SMALL_VALUES = 600_000
 """The kernel copies what it reads, whereas the general scan returns views of long runs."""
+SHARD_COST = 400
+"""Finding the rows of a measurement in one shard costs as much as reading this many values."""
 _SERIES_PER_VALUE = 2
 """Selecting among this many series costs as much as reading one value."""
 
@@ -101,6 +103,7 @@ def scan_shards(states: Sequence[ShardState], request: ScanRequest) -> Iterator[
 def _pin(states: Sequence[ShardState], request: ScanRequest, *, with_backlog: bool) -> list[_PinnedRows]:
     pinned: list[_PinnedRows] = []
     loose_rows = 0
+    check_may_scan(len(states) * SHARD_COST)
     try:
         for state in states:
             found = _pin_shard(state, request, among_many=len(states) >= _MANY_SHARDS, with_backlog=with_backlog)
@@ -255,6 +258,7 @@ class ChosenSeries:
 
     def deletions(self, tombstones: MeasurementTombstones) -> tuple[DeletionMask, ...]:
         """Masks for the rows that tombstones hide."""
+        check_may_wait()
         return deletion_masks(tombstones, self._numbers, self._index.select, self._request.min_ns, self._request.max_ns)
 
     def scan_small(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import msgspec
@@ -16,11 +15,11 @@ from dsdbd.storage.blocks.rows import Rows, column_bytes, concat_rows
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.measurement.shared_rows import summary_of_shared
-from dsdbd.storage.nonblocking import check_may_read
+from dsdbd.storage.nonblocking import check_may_read, check_may_scan, check_may_wait
 from dsdbd.storage.reading import changed_types
 from dsdbd.storage.reading.joined_values import JoinedValues
 from dsdbd.storage.reading.measurement_cache import CachedMeasurement, MeasurementCache
-from dsdbd.storage.reading.shard_scan import ChosenSeries, scan_shards
+from dsdbd.storage.reading.shard_scan import SHARD_COST, ChosenSeries, scan_shards
 from dsdbd.storage.reading.value_cache import JoinedShards, ShardSpan
 from dsdbd.storage.scan.block_reader import ScanSource
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS, RunLookup
@@ -132,6 +131,7 @@ class ShardSet:
     ) -> MeasurementSummary:
         parts = [table.summary(measurement) for table in tables] if tables else []
         together = []
+        check_may_scan(len(spans) * SHARD_COST)
         for span in spans:
             files = span.schema.only_shared(measurement)
             if files:
@@ -181,13 +181,18 @@ class ShardSet:
         numbers = numbers[numbers < len(live)]
         return index.subset(measurement, numbers[live[numbers]])
 
-    def max_series(self, measurement: str) -> int:
-        """Return an upper bound on the number of series of a measurement in each shard."""
+    def may_have_more_series(self, measurement: str, predicate: TagPredicate, most: int) -> bool:
+        """Return whether a shard may have more than ``most`` matching series. Raises WouldBlock instead of True."""
         self._load()
-        if any(span.state.has_unnumbered_series(measurement) for span in self.spans):
-            return sys.maxsize
-        known = self.spans[0].state.catalog.find(measurement)
-        return 0 if known is None else len(known)
+        if not any(span.state.has_unnumbered_series(measurement) for span in self.spans):
+            known = self.spans[0].state.catalog.find(measurement)
+            if known is None or len(known) <= most:
+                return False
+            check_may_scan(len(known))
+            if len(known.index.select(predicate)) <= most:
+                return False
+        check_may_wait()
+        return True
 
     def _left(
         self, measurements: Sequence[str], tables: Sequence[JoinedShards], missing: Sequence[ShardSpan]

@@ -338,6 +338,8 @@ def read(object request, dict types, object numbers, list sources, list loose, l
     cdef size_t width
     cdef int64_t cutoff
     scan.held, scan.keys, scan.kinds = [], list(types), list(types.values())
+    if not INT64_MIN <= request.min_ns <= request.max_ns <= INT64_MAX:
+        return None
     scan.series, scan.min_ns, scan.max_ns = len(numbers), request.min_ns, request.max_ns
     scan.max_rows = max_values // (1 + len(types))
     for kind in scan.kinds:

@@ -35,6 +35,8 @@ from dsdbd.storage.scan.run_selection import (
 _ONE: Int64s = np.zeros(1, dtype=np.int64)
 _TIMES_SHARE = 8
 """Comparing the time of a row costs about this part of reading a value."""
+_STRING_COST = 16
+"""A string counts as this many values until it has been read and its size is known."""
 _FEW_ROWS = 2_048
 """Reading so many rows takes no longer than finding out which of them an edge needs."""
 _EDGE_GROWTH = 16
@@ -69,7 +71,8 @@ class Scan(msgspec.Struct, frozen=True):
         check_may_scan(sum(part.rows() for part in parts) // _TIMES_SHARE)
         if reader.exceeds_times(parts):
             parts = reader.narrow(parts, reader.min_ns, reader.max_ns)
-        check_may_scan(sum(part.rows() for part in parts) * (1 + len(reader.types)))
+        strings = list(reader.types.values()).count(FieldType.STRING)
+        check_may_scan(sum(part.rows() for part in parts) * (1 + len(reader.types) + strings * _STRING_COST))
         if self.edge is None:
             yield from self._read_all(parts)
         else:
@@ -230,6 +233,7 @@ class Scan(msgspec.Struct, frozen=True):
         """One piece, or none when no row has a value."""
         if not len(times):
             return
+        check_may_scan(sum([one.values.nbytes for one in columns.values() if one.type is FieldType.STRING]) // 8)
         piece = Piece(self.series, position.astype(np.int32), starts, times, columns)
         masks = [column.valid for column in columns.values() if column.valid is not None]
         if self.only_with_values and len(masks) == len(columns):

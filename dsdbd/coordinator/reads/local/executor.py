@@ -17,6 +17,7 @@ from dsdbd.coordinator.reads.queried_shards import WITH_MIXED_FIELDS, SchemaAndR
 from dsdbd.errors import RequestError, ShardUnavailable
 from dsdbd.influxql import parse
 from dsdbd.meta.state import lookups
+from dsdbd.query.logical_plan import predicate_from_wire
 from dsdbd.query.select_limits import CountingReader, check_series
 from dsdbd.storage import CatalogReader, ShardSet
 
@@ -115,8 +116,10 @@ class LocalExecutor:
         settings = self._node.config.cluster
         if settings.max_select_series:
             most = settings.max_select_series
-            names = [one.name for part in plan.sources for one in part.measurements]
-            large = [reader for reader in readers if any(reader.max_series(name) > most for name in names)]
+            read = [
+                (one.name, predicate_from_wire(one.predicate)) for part in plan.sources for one in part.measurements
+            ]
+            large = [reader for reader in readers if any(reader.may_have_more_series(*one, most) for one in read)]
             check_series(plan, source, [ShardSet([span]) for reader in large for span in reader.spans], most)
         if not settings.max_select_point:
             return readers
