@@ -20,6 +20,7 @@ from dsdbd.storage.nonblocking import (
     locked,
     nonblocking,
 )
+from dsdbd.storage.reading.shard_scan import SHARD_COST
 from dsdbd.storage.shard.shard import Shard
 from tests.storage.storage_model import as_points, make_batch, make_shard, rows_of, whole
 
@@ -134,11 +135,11 @@ def test_reading_a_file_raises_would_block(tmp_path: Path) -> None:
 
 def test_a_summary_does_not_wait(tmp_path: Path) -> None:
     shard = make_shard(tmp_path / "shard", pytest.fail)
-    with nonblocking(0), pytest.raises(TemporarilyBlocked):
+    with nonblocking(SHARD_COST), pytest.raises(TemporarilyBlocked):
         whole(shard).summary("m")
     insert(shard, 1, range(5))
     shard.load()
-    with nonblocking(0):
+    with nonblocking(2 * SHARD_COST):
         fields, tags, (extent,), _ = whole(shard).summary("m")
         assert whole(shard).summary("other") == ({}, frozenset(), (), {})
     assert (fields, tags) == ({"f": FieldType.FLOAT}, {"host", "zone"})
