@@ -24,7 +24,7 @@ from dsdbd.storage.reading.shard_scan import ChosenSeries
 def broken(*_, **__):
     raise RuntimeError("injected fault")
 
-ChosenSeries.scan = broken
+ChosenSeries.scan = ChosenSeries.scan_small = broken
 """
 INTERNAL = "internal error; the daemon's log has the details"
 

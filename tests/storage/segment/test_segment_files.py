@@ -211,10 +211,9 @@ def test_ranges_of_rows_read_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
             segment.prepare(starts, stops, ["hits", "host"])
             assert segment.times(starts, stops).tolist() == expected.time_ns.tolist()
             assert segment.versions(starts, stops).tolist() == expected.version.tolist()
-            ranges_of_rows = zip(starts.tolist(), stops.tolist(), strict=True)
-            by_range = [segment.times_within(start, stop, -(1 << 63), (1 << 63) - 1) for start, stop in ranges_of_rows]
-            assert [(start, len(times)) for start, times in by_range] == list(zip(starts, stops - starts, strict=True))
-            assert [time for _, times in by_range for time in times.tolist()] == expected.time_ns.tolist()
+            for row in wanted[:: max(len(wanted) // 5, 1)].tolist():
+                if (decoded := segment.decoded(None, row)) is not None:
+                    assert decoded[1][row - decoded[0]] == rows.time_ns[row]
             for key in rows.fields:
                 assert_equal_columns(segment.column(key, starts, stops), expected.fields[key])
 

@@ -13,12 +13,10 @@ from dsdbd.limits import MAX_CURVE_POINTS, MIN_CURVE_POINTS
 from dsdbd.query import AnswerPart, SeriesThinner
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Mapping, Sequence
+    from collections.abc import AsyncGenerator, Mapping
 
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
-    from dsdbd.query import SeriesBlock, SeriesRows
 
-    _Series = Sequence[SeriesRows | SeriesBlock]
     _Messages = tuple[tuple[str, str], ...]
 
 
@@ -33,15 +31,6 @@ def parse_max_points(params: Mapping[str, str]) -> int:
         f'invalid max_points "{text[:20]}" (use a number from {MIN_CURVE_POINTS} to {MAX_CURVE_POINTS}: '
         "the rows that a series may have; without it none is left out)"
     )
-
-
-def thinned(series: _Series, max_points: int) -> tuple[_Series, _Messages]:
-    """The thinned series of a whole answer, and the messages of its result; 0 leaves all as they are."""
-    if not max_points:
-        return series, ()
-    thinner = SeriesThinner(max_points)
-    few = [*thinner.part(AnswerPart(series)), *thinner.end()]
-    return few, _messages(thinner, max_points)
 
 
 def _messages(thinner: SeriesThinner, max_points: int) -> _Messages:
