@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from dsdbd import errors
-from dsdbd.coordinator.writes.consistency import AckCount, client_error, only_owner_failure, timeout_message
+from dsdbd.coordinator.writes.consistency import AckCount, client_error, timeout_message
 from tests.clients.write_rules import REPEATS_PERMANENT_ERRORS, RULES, Reaction, clients_that
 
 WORDS = [
@@ -44,7 +44,7 @@ def test_every_client_repeats_a_write_that_may_succeed_later(reason: str) -> Non
         errors.SecretRefused(reason),
         errors.CorruptData(reason),
         errors.OutcomeUnknown(timeout_message(7, 5.0, 1, 2)),
-        only_owner_failure(errors.Unavailable(reason), 7),
+        failed(errors.Unavailable(reason)),
         failed(errors.Unavailable(reason), errors.Unavailable("away")),
         failed(errors.OutcomeUnknown(reason), confirmed=1),
         failed(errors.RequestError(reason), confirmed=1),
