@@ -77,7 +77,7 @@ class SelectExecutor:
         """
         await self._threads.wait_for_turn(cancelled)
         is_small = query.is_small_statement(statement)
-        schemas, prefetched = await self._schemas(statement, now_ns, cancelled, is_small=is_small, may_prefetch=True)
+        schemas, prefetched = await self._schemas(statement, now_ns, cancelled, may_prefetch=is_small)
         plans, warning = await self._threads.step(
             partial(self._plan, statement, schemas, now_ns),
             cancelled,
@@ -227,11 +227,11 @@ class SelectExecutor:
 
     async def schemas(self, statement: ast.Select, now_ns: int, cancelled: Cancellation) -> Schemas:
         """Return the fields and tags of every measurement that a statement may read."""
-        schemas, _ = await self._schemas(statement, now_ns, cancelled, is_small=False, may_prefetch=False)
+        schemas, _ = await self._schemas(statement, now_ns, cancelled, may_prefetch=False)
         return schemas
 
     async def _schemas(
-        self, statement: ast.Select, now_ns: int, cancelled: Cancellation, *, is_small: bool, may_prefetch: bool
+        self, statement: ast.Select, now_ns: int, cancelled: Cancellation, *, may_prefetch: bool
     ) -> tuple[Schemas, prefetch.Prefetched | None]:
         """Return the schemas, and the partial results if the requests to other nodes could include a plan."""
         requests = schema_requests(self._node.metadata.state, statement)
@@ -244,7 +244,7 @@ class SelectExecutor:
                     read = partial(self._executor.schema, request, shards)
                     found[source] = await self._threads.step(read, cancelled, may_be_small=_names_few(request))
                     continue
-            may_guess = may_prefetch and is_small and len(requests) == 1
+            may_guess = may_prefetch and len(requests) == 1
             if may_guess and (both := await self._prefetch(statement, request, times, now_ns, cancelled)) is not None:
                 found[source], prefetched = both
             else:
