@@ -194,7 +194,12 @@ class Daemon:
             except OSError:
                 return False
 
-        wait_until(ready, f"{self.address} is ready; log:\n{self.log[-3000:]}", timeout_s)
+        try:
+            wait_until(ready, f"{self.address} is ready", timeout_s)
+        except AssertionError as error:
+            events = [line for line in self.log.splitlines() if "GET /ready" not in line]
+            error.add_note("\n".join(["log:", *events[-20:]]))
+            raise
 
     @property
     def exit_code(self) -> int | None:

@@ -11,6 +11,7 @@ import msgspec
 import pytest
 
 from dsdb_cli.commands.node import run_node
+from dsdbd.cluster.disks.identity import RECORD_FILE
 from dsdbd.cluster.rpc.message_codec import encode
 from dsdbd.cluster.rpc.secret import store_secrets
 from dsdbd.cluster.rpc.signing import signed_headers
@@ -283,6 +284,8 @@ def test_an_invitation_replaces_the_rejected_secret_of_a_member(cluster: Cluster
     third.start()
     wait_until(lambda: renew(first).status == 200, "the secret is renewed")
     third.stop()
+    # With the previous record, the node would reject its data directories as newer than its metadata.
+    shutil.copy(third.root / "meta" / RECORD_FILE, third.root / "meta-copy")
     shutil.rmtree(third.root / "meta")
     (third.root / "meta-copy").rename(third.root / "meta")
     identity = load_identity(third.root / "meta")
