@@ -89,6 +89,7 @@ class Applications:
         return FastPath(
             make_connection,
             self._write,
+            self._query,
             self._stats,
             self._remote_write.packed,
             log_enabled=self._node.config.http.log_enabled,

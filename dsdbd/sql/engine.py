@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
 from dsdbd.coordinator.reads.cancellation import Cancellation
-from dsdbd.coordinator.reads.query_watch import watched
+from dsdbd.coordinator.reads.query_watch import QueryWatch
 from dsdbd.errors import RequestError
 from dsdbd.limits import MAX_QUERY_CHARS, MAX_SHOWN_QUERY_CHARS
 from dsdbd.meta.state import lookups
@@ -144,7 +144,7 @@ class SqlEngine:
             user=session.user or "",
             address=session.address,
         )
-        with watched(self._node, self._queries, running, cancelled):
+        with QueryWatch(self._node, self._queries, running, cancelled):
             yield
 
 

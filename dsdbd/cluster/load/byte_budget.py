@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import contextlib
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Self
 
 from dsdbd.errors import Overloaded
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from dsdbd.system.memory_budget import MemoryBudget, Share
 
 
@@ -42,14 +39,9 @@ class ByteBudget:
         """End the hold of bytes that were taken."""
         self.held_bytes -= size_bytes
 
-    @contextlib.contextmanager
-    def held(self) -> Iterator[Hold]:
-        """A hold that grows with ``Hold.grow`` and ends with the block."""
-        hold = Hold(self)
-        try:
-            yield hold
-        finally:
-            hold.release()
+    def held(self) -> Hold:
+        """Return a hold that grows with ``Hold.grow``, and is released at the end of a ``with`` block."""
+        return Hold(self)
 
 
 class Hold:
@@ -58,6 +50,12 @@ class Hold:
     def __init__(self, budget: ByteBudget) -> None:
         self._budget = budget
         self.size_bytes = 0
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.release()
 
     def grow(self, size_bytes: int) -> None:
         """Hold more; raises Overloaded."""

@@ -1,9 +1,8 @@
-"""Watches a running query: ends it after the query time-out, and logs it when it takes long."""
+"""Watches a running query: ends it after the query timeout, and logs it when it takes long."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from typing import TYPE_CHECKING
 
 import structlog
@@ -11,8 +10,6 @@ import structlog
 from dsdbd.meta.show_tables import duration_text
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.running_queries import RunningQueries, RunningQuery
@@ -20,23 +17,31 @@ if TYPE_CHECKING:
 log = structlog.get_logger("query")
 
 
-@contextlib.contextmanager
-def watched(node: LocalNode, queries: RunningQueries, running: RunningQuery, cancelled: Cancellation) -> Iterator[None]:
-    """Within the block the query is at work; behind it, it is listed no more."""
-    settings, loop = node.config.cluster, asyncio.get_running_loop()
-    timers: list[asyncio.TimerHandle] = []
+class QueryWatch:
+    """A context at whose end a query is removed from the running queries, and its ``timers`` are cancelled."""
 
-    def log_slow() -> None:
-        threshold = duration_text(int(settings.log_queries_after_s * 1e9))
-        log.warning("slow query", text=running.text(), qid=running.qid, database=running.database, threshold=threshold)
+    def __init__(
+        self, node: LocalNode, queries: RunningQueries, running: RunningQuery, cancelled: Cancellation
+    ) -> None:
+        self.timers: list[asyncio.TimerHandle] = []
+        self._node = node
+        self._queries = queries
+        self._running = running
+        self._cancelled = cancelled
 
-    if settings.query_timeout_s:
-        timers.append(loop.call_later(settings.query_timeout_s, queries.time_out, running))
-    if settings.log_queries_after_s:
-        timers.append(loop.call_later(settings.log_queries_after_s, log_slow))
-    try:
-        yield
-    finally:
-        for timer in timers:
+    def __enter__(self) -> None:
+        settings = self._node.config.cluster
+        if timeout_s := settings.query_timeout_s:
+            self.timers.append(asyncio.get_running_loop().call_later(timeout_s, self._queries.time_out, self._running))
+        if slow_s := settings.log_queries_after_s:
+            self.timers.append(asyncio.get_running_loop().call_later(slow_s, self._log_slow, slow_s))
+
+    def __exit__(self, *_: object) -> None:
+        for timer in self.timers:
             timer.cancel()
-        queries.end(running, node.clock.monotonic_s(), node.clock.now_ns(), is_broken_off=cancelled())
+        clock = self._node.clock
+        self._queries.end(self._running, clock.monotonic_s(), clock.now_ns(), is_broken_off=self._cancelled())
+
+    def _log_slow(self, threshold_s: float) -> None:
+        running, threshold = self._running, duration_text(int(threshold_s * 1e9))
+        log.warning("slow query", text=running.text(), qid=running.qid, database=running.database, threshold=threshold)

@@ -7,19 +7,22 @@ response. The client sets the pace: ``add`` and ``write`` wait until it has take
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
 import structlog
-from aiohttp import set_zlib_backend, web
+from aiohttp import set_zlib_backend
 from isal import isal_zlib
 
-from dsdbd.http.server.streaming import finish_stream, start_stream
 from dsdbd.limits import CLIENT_STALL_TIMEOUT_S
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Iterator
 
+    from dsdbd.http.server.client import Client
+
 log = structlog.get_logger("query")
+_Response = TypeVar("_Response")
+_Result = TypeVar("_Result")
 _BLOCK_BYTES = 1 << 18
 _GZIP_LEVEL, _GZIP = 1, 16 + isal_zlib.MAX_WBITS
 
@@ -27,29 +30,30 @@ _GZIP_LEVEL, _GZIP = 1, 16 + isal_zlib.MAX_WBITS
 set_zlib_backend(cast("Any", isal_zlib))
 
 
-class BlockResponse:
+def gzip_compressor() -> Any:
+    """Return a compressor for a stream."""
+    return isal_zlib.compressobj(_GZIP_LEVEL, wbits=_GZIP)
+
+
+class BlockResponse(Generic[_Response]):
     """``headers``: further ones, until the first block is sent. ``packs``: with gzip, where the client takes that."""
 
     def __init__(
         self,
-        request: web.Request,
+        client: Client[_Response],
         content_type: str,
         *,
         packs: bool = True,
         stall_timeout_s: float = CLIENT_STALL_TIMEOUT_S,
     ) -> None:
         self.headers: dict[str, str] = {}
-        self._request = request
-        self._content_type = content_type
-        self._packs = packs and "gzip" in request.headers.get("Accept-Encoding", "")
-        self._stall_timeout_s = stall_timeout_s
-        self._response: web.StreamResponse | None = None
-        self._held = bytearray()
-
-    @property
-    def is_begun(self) -> bool:
+        self.is_begun = False
         """Whether the status is sent, so that an error comes too late for it."""
-        return self._response is not None
+        self._client = client
+        self._content_type = content_type
+        self._packs = packs and client.accepts_gzip
+        self._stall_timeout_s = stall_timeout_s
+        self._held = bytearray()
 
     @property
     def held_bytes(self) -> int:
@@ -59,6 +63,10 @@ class BlockResponse:
     def cut(self, size_bytes: int) -> None:
         """Drop what was added since ``held_bytes`` was this size; nothing may have been sent since then."""
         del self._held[size_bytes:]
+
+    def hold(self, data: bytes) -> None:
+        """Append a few bytes to the body without sending anything."""
+        self._held += data
 
     async def add(self, data: bytes) -> None:
         """Append to the body, and send what is held when it fills a block."""
@@ -70,35 +78,30 @@ class BlockResponse:
 
     async def write(self, block: bytes) -> None:
         """Send a block, and wait until the client reads; close the connection if it does not for too long."""
-        if self._response is None:
-            self._response = web.StreamResponse(headers=self.headers)
-            self._response.content_type = self._content_type
-            if self._packs:
-                self._response.enable_compression(web.ContentCoding.gzip)
-            await start_stream(self._request, self._response)
-        await self._unless_stalled(self._response.write(block))
+        if not self.is_begun:
+            self.is_begun = True
+            await self._client.start(self._content_type, self.headers, gzip=self._packs)
+        await self._unless_stalled(self._client.write(block))
 
-    async def _unless_stalled(self, sending: Awaitable[None]) -> None:
+    async def _unless_stalled(self, sending: Awaitable[_Result]) -> _Result:
         try:
             async with asyncio.timeout(self._stall_timeout_s):
-                await sending
+                return await sending
         except TimeoutError:
             log.warning("client stalled, connection closed", timeout_s=self._stall_timeout_s)
-            if self._request.transport is not None:
-                self._request.transport.abort()
+            self._client.abort()
             raise ConnectionResetError("the client takes nothing of its answer") from None
 
-    async def finish(self) -> web.StreamResponse:
+    async def finish(self) -> _Response:
         """Send the rest; a small body goes in one piece, with its length."""
-        if self._response is None:
+        if not self.is_begun:
             if self._packs:
                 self.headers["Content-Encoding"] = "gzip"
             body = isal_zlib.compress(self._held, _GZIP_LEVEL, _GZIP) if self._packs else bytes(self._held)
-            return web.Response(body=body, content_type=self._content_type, headers=self.headers)
+            return self._client.send(self._content_type, self.headers, body)
         if self._held:
             await self.write(bytes(self._held))
-        await self._unless_stalled(finish_stream(self._request, self._response))
-        return self._response
+        return await self._unless_stalled(self._client.finish())
 
 
 def next_block(pieces: Iterator[bytes]) -> bytes:

@@ -161,7 +161,7 @@ def refuse_other_site(
 
 def changes(statements: Iterable[ast.Statement]) -> bool:
     """Whether any statement does more than read."""
-    return any(not _only_reads(statement) for statement in statements)
+    return not all(map(_only_reads, statements))
 
 
 def _only_reads(statement: ast.Statement) -> bool:

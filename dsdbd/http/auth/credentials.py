@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import binascii
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from dsdbd.errors import Unauthenticated
 
@@ -33,6 +33,14 @@ class BearerToken:
 
 
 Credentials = UserPassword | BearerToken
+
+
+class HasCredentials(Protocol):
+    """A request of which the credentials are read when somebody asks."""
+
+    @property
+    def credentials(self) -> Credentials | None:
+        """None where the request has none, or none that can be read."""
 
 
 def credentials_of(params: Mapping[str, str], authorization: str) -> Credentials:

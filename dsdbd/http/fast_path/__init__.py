@@ -1,9 +1,9 @@
-"""Handles ordinary writes without aiohttp.
+"""Handles ordinary writes and queries without aiohttp.
 
-aiohttp makes a request, a task and a response object for each request. For a client that writes one point per request
-this took ten times as long as storing the point.
+aiohttp creates a request, a task and a response object for each request. That takes ten times as long as storing one
+point, and a quarter as long as a small query.
 
-``connection`` is the protocol of every connection to a public address, and ``request_head`` recognizes the head of an
-ordinary write. All other requests, including queries, go to aiohttp on the same connection. Both paths store bodies
-through ``WriteHandler``, and have the same responses, log lines and counters.
+``connection`` is the protocol of every connection to a public address, ``request_head`` recognizes ordinary requests,
+and ``query_client`` sends the response to a query. All other requests go to aiohttp on the same connection. Both paths
+use ``WriteHandler`` and ``QueryHandler``, and have the same responses, log lines and counters.
 """

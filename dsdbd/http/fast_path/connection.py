@@ -1,6 +1,6 @@
-"""The connections of a public address: ordinary writes are handled here, and all other requests by aiohttp.
+"""The connections of a public address: ordinary writes and queries are handled here, and other requests by aiohttp.
 
-A connection is handed over to aiohttp with its first other request, and taken back with the next ordinary write once
+A connection is handed over to aiohttp with its first other request, and taken back with the next ordinary one once
 aiohttp has sent all its responses. Client libraries create a database and then write on the same connection, so they
 would lose the fast path if the connection stayed with aiohttp.
 """
@@ -18,18 +18,32 @@ from aiohttp.http import SERVER_SOFTWARE
 from dsdbd.coordinator.writes.consistency import client_error
 from dsdbd.errors import DSDBError
 from dsdbd.http.api.writes.handler import LINE_PROTOCOL, NO_ADDRESS
-from dsdbd.http.fast_path.request_head import HEAD_END, STARTS, RequestHead, parse_head
+from dsdbd.http.fast_path.query_client import QueryClient
+from dsdbd.http.fast_path.request_head import (
+    HEAD_END,
+    QUERY_STARTS,
+    STARTS,
+    QueryHead,
+    RequestHead,
+    RequestHeaders,
+    parse_head,
+    parse_query,
+)
 from dsdbd.http.server.arriving_body import ArrivingBody
-from dsdbd.http.server.middleware import access_line
+from dsdbd.http.server.middleware import CLIENT_GONE, INTERNAL_ERROR, access_line
 from dsdbd.http.server.request_body import unpack
 from dsdbd.http.server.request_metrics import REQUESTS
-from dsdbd.http.server.responses import error_response, header_text, new_request_id
+from dsdbd.http.server.responses import formatted_error, header_text, new_request_id
 from dsdbd.inputs.intake import INLINE_BYTES
+from dsdbd.text.redaction import redact
 from dsdbd.version import INFLUXDB_VERSION, VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from aiohttp import web
+
+    from dsdbd.http.api.influxql.handler import Query, QueryHandler
     from dsdbd.http.api.writes.formats import BodyFormat
     from dsdbd.http.api.writes.handler import WriteHandler
     from dsdbd.http.server.aiohttp_connection import AiohttpConnection
@@ -52,6 +66,7 @@ class FastPath:
         self,
         make_aiohttp: Callable[[], AiohttpConnection],
         handler: WriteHandler,
+        queries: QueryHandler,
         stats: RequestStats,
         samples: BodyFormat,
         *,
@@ -60,6 +75,7 @@ class FastPath:
     ) -> None:
         self.make_aiohttp = make_aiohttp
         self.handler = handler
+        self.queries = queries
         self.stats = stats
         self.samples = samples
         self.log_enabled = log_enabled
@@ -74,19 +90,26 @@ class FastPath:
         """The protocol of a new connection."""
         return FastPathConnection(self)
 
-    def response(self, error: BaseException | None, request_id: str) -> bytes:
-        """The bytes of a response: 204, or the error."""
+    def no_content(self, request_id: str) -> bytes:
+        """Return the response to a successful write."""
         encoded_id = request_id.encode()
         self._renew_headers()
-        if error is None:
-            return self._no_content % (encoded_id, encoded_id)
-        response = error_response(client_error(error))
+        return self._no_content % (encoded_id, encoded_id)
+
+    def common_headers(self, request_id: str) -> bytes:
+        """Return the headers with which every response head ends."""
+        encoded_id = request_id.encode()
+        self._renew_headers()
+        return self._headers % (encoded_id, encoded_id)
+
+    def encode(self, response: web.Response, request_id: str) -> bytes:
+        """Return the bytes of an error response."""
         body = cast("bytes", response.body)
         headers = "".join(f"{name}: {value}\r\n" for name, value in response.headers.items())
         start = f"HTTP/1.1 {response.status} {response.reason}\r\n{headers}".encode()
         if b"\r\nContent-Length:" not in start:
             start += b"Content-Length: %d\r\n" % len(body)
-        return b"".join((start, self._headers % (encoded_id, encoded_id), body))
+        return b"".join((start, self.common_headers(request_id), body))
 
     def _renew_headers(self) -> None:
         """Format the headers that all responses of one second share."""
@@ -105,8 +128,10 @@ class FastPath:
         # Polled: an event would slow down every request for the sake of one stop.
         while any(one.busy for one in self.connections) and time.monotonic() < deadline_s:  # noqa: ASYNC110 - see above
             await asyncio.sleep(0.01)
+        cancelled = [task for connection in list(self.connections) if (task := connection.cancel_query())]
         for connection in list(self.connections):
             connection.close()
+        await asyncio.gather(*cancelled, return_exceptions=True)
 
 
 def _common_headers(now_s: int) -> bytes:
@@ -116,6 +141,10 @@ def _common_headers(now_s: int) -> bytes:
         f"X-Influxdb-Version: {INFLUXDB_VERSION}\r\nX-DSDB-Version: {VERSION}\r\n"
         f"Date: {formatdate(now_s, usegmt=True)}\r\nServer: {SERVER_SOFTWARE}\r\n\r\n"
     ).encode()
+
+
+def _request_id(headers: RequestHeaders) -> str:
+    return header_text(headers.request_id) if headers.request_id else new_request_id()
 
 
 def _outcome_of(response: bytes) -> tuple[int, int]:
@@ -130,6 +159,7 @@ class FastPathConnection(asyncio.Protocol):
         self._path = path
         self._transport: asyncio.Transport | None = None
         self._head: RequestHead | None = None
+        self._query: QueryClient | None = None
         self._body = ArrivingBody(path.handler.bodies)
         self._pipelined = b""
         self._paused = False
@@ -187,6 +217,8 @@ class FastPathConnection(asyncio.Protocol):
         if not self.busy:
             self._body.release()
         self._transport = None
+        if self._query is not None:
+            self._query.connection_lost()
         if self._aiohttp is not None:
             self._aiohttp.connection_lost(exc)
             self._aiohttp = None
@@ -203,6 +235,8 @@ class FastPathConnection(asyncio.Protocol):
         elif self._transport is not None:
             self._is_stalled = True
             self._transport.pause_reading()
+            if self._query is not None:
+                self._query.pause_writing()
 
     def resume_writing(self) -> None:
         """Answer again."""
@@ -212,10 +246,12 @@ class FastPathConnection(asyncio.Protocol):
             self._is_stalled = False
             if not self._paused:
                 self._transport.resume_reading()
+            if self._query is not None:
+                self._query.resume_writing()
             asyncio.get_running_loop().call_soon(self._read_pipelined)
 
     def close_if_idle(self) -> None:
-        """Close the connection unless a write has begun; aiohttp closes its own."""
+        """Close the connection unless a request has begun; aiohttp closes its own."""
         if not self.busy and self._aiohttp is None:
             self.close()
 
@@ -223,6 +259,14 @@ class FastPathConnection(asyncio.Protocol):
         """Close the connection once every answer is sent."""
         if self._transport is not None and self._aiohttp is None:
             self._transport.close()
+
+    def cancel_query(self) -> asyncio.Task[None] | None:
+        """Cancel the task of the current query and return it, if there is one."""
+        if self._query is None or self._task is None:
+            return None
+        self._query.abort()
+        self._task.cancel()
+        return self._task
 
     # --- requests
 
@@ -246,19 +290,82 @@ class FastPathConnection(asyncio.Protocol):
             self._aiohttp.data_received(data)
 
     def _begin(self, data: bytes) -> bool:
-        """Start an ordinary write. Return False, without any effect, for a request that is left to aiohttp."""
-        head, size = (None, 0) if self._must_use_tls else parse_head(data)
+        """Start an ordinary request. Return False, without any effect, for a request that is left to aiohttp."""
+        if self._must_use_tls:
+            return False
+        return self._begin_query(data) if data.startswith(QUERY_STARTS) else self._begin_write(data)
+
+    def _take_over(self) -> None:
+        if self._aiohttp is not None:
+            self._aiohttp.detach()
+            self._aiohttp = None
+        self._active_s = self._started_s = time.monotonic()
+
+    def _finish(self, response: bytes) -> None:
+        """Send the rest of a response, and begin the next request."""
+        self.busy, self._active_s = False, time.monotonic()
+        transport = self._transport
+        if transport is not None and not transport.is_closing():
+            if response:
+                transport.write(response)
+            if self._path.stopping:
+                transport.close()
+            elif self._pipelined or self._paused:
+                asyncio.get_running_loop().call_soon(self._read_pipelined)
+
+    # --- queries
+
+    def _begin_query(self, data: bytes) -> bool:
+        head, size = parse_query(data)
+        if head is None or head.headers.size_bytes >= self._path.handler.max_body_bytes():
+            return False
+        query = self._path.queries.accept(head.form, head)
+        if query is None:
+            return False
+        assert self._transport is not None, "the data came from it"
+        self._take_over()
+        self.busy, self._pipelined = True, data[size:]
+        address = "" if self._address == NO_ADDRESS else self._address
+        self._query = QueryClient(
+            self._transport, self._path.common_headers, head, address, query.user or "", _request_id(head.headers)
+        )
+        self._task = asyncio.get_running_loop().create_task(self._run_query(self._query, head, query))
+        return True
+
+    async def _run_query(self, client: QueryClient, head: QueryHead, query: Query) -> None:
+        path, status, response = self._path, 200, b""
+        path.stats.values["reqActive"] += 1
+        try:
+            path.queries.log(client, query)
+            await path.queries.answer(client, query)
+        except Exception as error:  # the client gets a response in every case
+            if not isinstance(error, DSDBError | ConnectionError):
+                log.exception("internal error in a request", method=head.method, path=redact(head.path_qs))
+            if client.is_streaming or isinstance(error, ConnectionError):
+                status = CLIENT_GONE
+                client.abort()
+            else:
+                told = error if isinstance(error, DSDBError) else DSDBError(INTERNAL_ERROR)
+                response = path.encode(formatted_error(told, client.content_type, is_query=True), client.request_id)
+                status, client.size_bytes = _outcome_of(response)
+        finally:
+            path.stats.values["reqActive"] -= 1
+            self._task = self._query = None
+        self._finish(response)
+        self._record(head, "/query", client.user or "-", status, client.size_bytes, client.request_id)
+
+    # --- writes
+
+    def _begin_write(self, data: bytes) -> bool:
+        head, size = parse_head(data)
         if head is None:
             return False
         size_bytes = head.headers.size_bytes
         sender = self._path.handler.accepted_sender(head.line.target, head, self._address, size_bytes)
         if sender is None:
             return False
-        if self._aiohttp is not None:
-            self._aiohttp.detach()
-            self._aiohttp = None
+        self._take_over()
         self._sender, self._head = sender, head
-        self._active_s = self._started_s = time.monotonic()
         self._body.begin(size_bytes)
         self._read_body(head, data[size:])
         return True
@@ -302,19 +409,17 @@ class FastPathConnection(asyncio.Protocol):
             error = self._path.handler.explain(error)
         elif error is not None:
             log.error("internal error in a request", method="POST", path=head.line.path_qs, exc_info=error)
-        request_id = header_text(head.headers.request_id) if head.headers.request_id else new_request_id()
-        response = self._path.response(error, request_id)
+        path, request_id = self._path, _request_id(head.headers)
+        if error is None:
+            response, status, size_bytes = path.no_content(request_id), 204, 0
+        else:
+            response = path.encode(formatted_error(client_error(error)), request_id)
+            status, size_bytes = _outcome_of(response)
         self._body.release()
-        self._head, self.busy, self._active_s = None, False, time.monotonic()
-        transport = self._transport
-        if transport is not None and not transport.is_closing():
-            transport.write(response)
-            if self._path.stopping:
-                transport.close()
-            elif self._pipelined or self._paused:
-                asyncio.get_running_loop().call_soon(self._read_pipelined)
-        status, size_bytes = (204, 0) if error is None else _outcome_of(response)
-        self._record(head, status, size_bytes, request_id)
+        self._head = None
+        self._finish(response)
+        user = head.user if path.log_enabled or path.stats.profiling else ""
+        self._record(head, head.line.path, user, status, size_bytes, request_id)
 
     def _read_pipelined(self) -> None:
         """Read the requests that arrived before the last answer."""
@@ -331,20 +436,25 @@ class FastPathConnection(asyncio.Protocol):
 
     # --- statistics and access log
 
-    def _record(self, head: RequestHead, status: int, size_bytes: int, request_id: str) -> None:
+    def _record(
+        self, head: RequestHead | QueryHead, path: str, user: str, status: int, size_bytes: int, request_id: str
+    ) -> None:
         """Count a request that was answered, and write its line of the access log."""
-        line, headers, stats = head.line, head.headers, self._path.stats
+        headers, stats = head.headers, self._path.stats
         took_s = self._active_s - self._started_s
-        REQUESTS.observe(line.path, status, took_s)
-        stats.count(line.path, status, took_s, received=headers.size_bytes, sent=size_bytes)
+        REQUESTS.observe(path, status, took_s)
+        stats.count(path, status, took_s, received=headers.size_bytes, sent=size_bytes)
         if stats.profiling:
-            stats.count_sender(line.path, head.user, self._address)
+            stats.count_sender(path, user, self._address)
         if self._path.log_enabled:
+            method, path_qs = (
+                (head.method, head.path_qs) if isinstance(head, QueryHead) else ("POST", head.line.path_qs)
+            )
             text = access_line(
                 remote=self._address,
-                user=head.user,
-                method="POST",
-                path_qs=line.path_qs,
+                user=user,
+                method=method,
+                path_qs=path_qs,
                 status=status,
                 size=size_bytes,
                 referer=headers.referer,

@@ -1,4 +1,4 @@
-"""Parses the head of an ordinary write without building a request object. Pure.
+"""Parses the head of an ordinary write or query without building a request object. Pure.
 
 Client libraries and agents send ordinary requests thousands of times a second. A head with anything else
 that HTTP allows is left to aiohttp.
@@ -20,7 +20,9 @@ from dsdbd.http.server.responses import JSON, content_type_for
 from dsdbd.text.redaction import RedactedText, redact
 
 REMOTE_WRITE = "/api/v1/prom/write"
-STARTS = (b"POST /write?", b"POST /api/v1/prom/write?")
+WRITE_STARTS = (b"POST /write?", b"POST /api/v1/prom/write?")
+QUERY_STARTS = (b"GET /query?", b"POST /query?", b"POST /query ")
+STARTS = WRITE_STARTS + QUERY_STARTS
 """The first bytes of every ordinary request."""
 HEAD_END = b"\r\n\r\n"
 MAX_HEAD_BYTES = 4096
@@ -30,6 +32,9 @@ _VERSION = " HTTP/1.1"
 _HEADER_NAME = re.compile(rb"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 _HEADER_VALUE = re.compile(rb"[\t\x20-\x7e]*")
 _PLAIN_QUERY = re.compile(r"[!$&'()*+,./0-9:;=?@A-Z_a-z~%-]*")
+_QUERY_LINE = re.compile(rf"(GET|POST) (/query(?:\?({_PLAIN_QUERY.pattern}))?){re.escape(_VERSION)}")
+_MAX_FORM_BYTES = 4096
+_FORM_TYPES = ("application/x-www-form-urlencoded", "application/x-www-form-urlencoded; charset=utf-8")
 _UNSUPPORTED = frozenset(
     (
         b"transfer-encoding",
@@ -62,7 +67,7 @@ class RequestHeaders(NamedTuple):
     """The headers of an ordinary request."""
 
     size_bytes: int
-    """Length of the body as it is sent, compressed or not."""
+    """Length of the body as it is sent, compressed or not; -1 without a Content-Length header."""
     packed: bool
     """Whether the body is gzipped."""
     has_samples: bool
@@ -72,10 +77,28 @@ class RequestHeaders(NamedTuple):
     referer: str
     agent: str
     authorization: str
+    has_form: bool
+    """Whether the body is a URL-encoded form."""
+    response_type: str
+    accepts_gzip: bool
+
+
+class QueryHead(NamedTuple):
+    """An ordinary request to ``/query``. ``form`` has the parameters of its URL and of its body."""
+
+    method: str
+    path_qs: str
+    form: Mapping[str, str]
+    headers: RequestHeaders
+
+    @property
+    def credentials(self) -> Credentials | None:
+        """None where the request has none, or none that can be read."""
+        return _credentials(self.form.get("u", ""), self.form.get("p", ""), self.headers.authorization)
 
 
 class RequestHead(NamedTuple):
-    """An ordinary request without its body."""
+    """An ordinary write without its body."""
 
     line: RequestLine
     headers: RequestHeaders
@@ -101,8 +124,49 @@ def _credentials(name: str, password: str, authorization: str) -> Credentials | 
         return None
 
 
+def parse_query(data: bytes) -> tuple[QueryHead | None, int]:
+    """Return the query that is complete at the start of ``data``, and its length; None for any other request."""
+    end = data.find(HEAD_END, 0, MAX_HEAD_BYTES)
+    first, _, lines = data[: max(end, 0)].partition(b"\r\n")
+    line = _QUERY_LINE.fullmatch(first.decode("latin-1"))
+    headers = None if line is None else _parse_headers(lines)
+    if line is None or headers is None or headers.packed or headers.has_samples:
+        return None, 0
+    method, path_qs, query = line.groups("")
+    end += len(HEAD_END)
+    if headers.size_bytes > 0:
+        if method != "POST" or not headers.has_form or headers.size_bytes > min(len(data) - end, _MAX_FORM_BYTES):
+            return None, 0
+        body = data[end : end + headers.size_bytes].decode("latin-1")
+        if not _PLAIN_QUERY.fullmatch(body):
+            return None, 0
+        query, end = f"{query}&{body}", end + headers.size_bytes
+    params = _parameters(query)
+    if params is None or "pretty" in (form := as_meant(params)):
+        return None, 0
+    return QueryHead(method, path_qs, form, headers), end
+
+
+def _parameters(query: str) -> dict[str, str] | None:
+    """Decode a ``_PLAIN_QUERY``; return None if an escape sequence is invalid or a name is repeated."""
+    params = {}
+    for pair in query.replace("+", " ").split("&"):
+        name, _, value = pair.partition("=")
+        if "%" in value:
+            try:
+                # This is five times as fast as urllib's unquote.
+                value = value.replace("%", "\\x").encode().decode("unicode_escape").encode("latin-1").decode()
+            except UnicodeError:
+                return None
+        if name in params or "%" in name:
+            return None
+        if pair:
+            params[name] = value
+    return params
+
+
 def parse_head(data: bytes) -> tuple[RequestHead | None, int]:
-    """The head of an ordinary request at the start of ``data``, and its length; None for any other request."""
+    """The head of an ordinary write at the start of ``data``, and its length; None for any other request."""
     end = data.find(HEAD_END, 0, MAX_HEAD_BYTES)
     head = None if end < 0 else _parse(data[:end])
     return (None, 0) if head is None else (head, end + len(HEAD_END))
@@ -111,12 +175,12 @@ def parse_head(data: bytes) -> tuple[RequestHead | None, int]:
 @functools.lru_cache(_MAX_CACHED)
 def _parse(head: bytes) -> RequestHead | None:
     """The head without its end; clients that write one point a request send the same few."""
-    if not head.startswith(STARTS):
+    if not head.startswith(WRITE_STARTS):
         return None
     first, _, lines = head.partition(b"\r\n")
     headers = _parse_headers(lines)
     line = None if headers is None else _parse_line(first)
-    if headers is None or line is None:
+    if headers is None or line is None or headers.size_bytes < 0 or headers.response_type != JSON:
         return None
     return RequestHead(line, headers) if headers.has_samples == (line.path == REMOTE_WRITE) else None
 
@@ -152,21 +216,23 @@ def _parse_headers(lines: bytes) -> RequestHeaders | None:
             return None
         headers.setdefault(name, value.strip(b" \t").decode("ascii"))
     length, encoding = headers.get(b"content-length"), headers.get(b"content-encoding", "identity").lower()
-    if length is None or not (length.isdigit() and len(length) < 12):
+    if length is not None and not (length.isdigit() and len(length) < 12):
         return None
     has_samples = (encoding, headers.get(b"content-type")) == ("snappy", "application/x-protobuf")
     if (
         not (has_samples or encoding in ("identity", "gzip", ""))
         or headers.get(b"connection", "keep-alive").lower() != "keep-alive"
-        or content_type_for(headers.get(b"accept", "")) != JSON
     ):
         return None
     return RequestHeaders(
-        size_bytes=int(length),
+        size_bytes=-1 if length is None else int(length),
         packed=encoding == "gzip",
         has_samples=has_samples,
         request_id=headers.get(b"x-request-id") or headers.get(b"request-id") or "",
         referer=RedactedText(redact(headers.get(b"referer", "-"))),
         agent=RedactedText(redact(headers.get(b"user-agent", "-"))),
         authorization=headers.get(b"authorization", ""),
+        has_form=headers.get(b"content-type", "").lower() in _FORM_TYPES,
+        response_type=content_type_for(headers.get(b"accept", "")),
+        accepts_gzip="gzip" in headers.get(b"accept-encoding", ""),
     )

@@ -26,7 +26,8 @@ if TYPE_CHECKING:
     Middleware = Callable[[web.Request, Handler], Awaitable[web.StreamResponse]]
 
 log = structlog.get_logger("http")
-_CLIENT_GONE = 499
+CLIENT_GONE = 499
+INTERNAL_ERROR = "internal error; the daemon's log has the details"
 _LONG_PATHS = tuple(f"{path}?" for path in (*QUERY_PATHS, *WRITE_PATHS))
 """Requests whose URL holds statements and targets, which people search the log for."""
 
@@ -54,7 +55,7 @@ async def answer_errors(request: web.Request, handler: Handler) -> web.StreamRes
         log.exception("internal error in a request", method=request.method, path=redact(request.path_qs))
         if request.get(STREAMING):
             return _broken_off(request)
-        return error_response(DSDBError("internal error; the daemon's log has the details"), request)
+        return error_response(DSDBError(INTERNAL_ERROR), request)
 
 
 def refuse_plain(is_for_nodes: Callable[[web.Request], bool]) -> Middleware:
@@ -81,7 +82,7 @@ def _broken_off(request: web.Request) -> web.Response:
 
 def _client_gone() -> web.Response:
     """The answer to a client that has disconnected; only the access log reads it."""
-    return web.Response(status=_CLIENT_GONE)
+    return web.Response(status=CLIENT_GONE)
 
 
 def access_log(

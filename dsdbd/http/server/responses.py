@@ -53,23 +53,39 @@ def error_response(error: DSDBError, request: web.Request | None = None) -> web.
     The body is JSON, or CSV or MessagePack if the client accepts only that. The error code is in a header and in the
     body, except for statements that are refused: that body equals InfluxDB's byte for byte.
     """
+    if request is None:
+        return formatted_error(error)
+    is_formatted = request.path in _FORMATTED_PATHS
+    return formatted_error(
+        error,
+        accepted(request) if is_formatted else JSON,
+        is_query=request.path == "/query",
+        is_pretty=is_formatted and as_meant(request.query).get("pretty") == "true",
+        name_realm=request.app.get(REALM),
+    )
+
+
+def formatted_error(
+    error: DSDBError,
+    content_type: str = JSON,
+    *,
+    is_query: bool = False,
+    is_pretty: bool = False,
+    name_realm: Callable[[], str] | None = None,
+) -> web.Response:
+    """Return the response of ``error_response`` for a client that accepts ``content_type``."""
     message = visible_in_json(error.message)
-    plain = request is not None and request.path == "/query" and error.http_status < 500
-    body = error_body(error, with_code=not plain)
-    content_type = JSON
-    if request is not None and request.path in _FORMATTED_PATHS:
-        content_type = accepted(request)
-        if content_type == CSV:
-            body = f"error\n{_csv_field(message)}\n".encode()
-        elif content_type == MSGPACK:
-            body = encode_error_msgpack(message)
-        elif content_type == ARROW:
-            content_type = JSON
-        elif as_meant(request.query).get("pretty") == "true":
-            body = msgspec.json.format(body, indent=4) + b"\n"
+    body = error_body(error, with_code=not is_query or error.http_status >= 500)
+    if content_type == CSV:
+        body = f"error\n{_csv_field(message)}\n".encode()
+    elif content_type == MSGPACK:
+        body = encode_error_msgpack(message)
+    elif content_type == ARROW:
+        content_type = JSON
+    elif is_pretty:
+        body = msgspec.json.format(body, indent=4) + b"\n"
     response = web.Response(status=error.http_status, body=body, content_type=content_type)
     if isinstance(error, Unauthenticated):
-        name_realm = None if request is None else request.app.get(REALM)
         realm = "InfluxDB" if name_realm is None else name_realm()
         response.headers["WWW-Authenticate"] = f'Basic realm="{realm}"'
     else:

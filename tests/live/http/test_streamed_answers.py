@@ -17,6 +17,7 @@ from aiohttp import web
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.http.api.influxql.response_stream import ResponseStream
 from dsdbd.http.api.influxql.result_events import ResultBegin, ResultEnd
+from dsdbd.http.server.client import AiohttpClient
 from dsdbd.query import AnswerPart
 from tests.helpers.lone_node import lone_node, services_of, state_of
 from tests.live.daemons import Cluster, Daemon, free_port, wait_until
@@ -222,7 +223,7 @@ async def cut_off(tmp_path: Path) -> None:
     ended = asyncio.Event()
 
     async def handle(request: web.Request) -> web.StreamResponse:
-        answer = ResponseStream(request, {}, reads, Cancellation(), 1, stall_timeout_s=0.2)
+        answer = ResponseStream(AiohttpClient(request), {}, reads, Cancellation(), 1, stall_timeout_s=0.2)
         try:
             return await answer.send_document(events())
         except ConnectionResetError:

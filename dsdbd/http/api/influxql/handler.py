@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import functools
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 import msgspec
 import structlog
@@ -17,16 +16,15 @@ from dsdbd.coordinator.statements import StatementContext
 from dsdbd.decoding import json_decoder
 from dsdbd.errors import DSDBError, Overloaded, ReadOnly, RequestError
 from dsdbd.http.api.influxql.curve_limit import parse_max_points, thin_series
-from dsdbd.http.api.influxql.query_tracking import log_statement, tracked
+from dsdbd.http.api.influxql.query_tracking import audit_statement, log_statement, track
 from dsdbd.http.api.influxql.response_stream import ResponseStream, is_chunked
 from dsdbd.http.api.influxql.result_events import NOT_EXECUTED, ResultBegin, ResultEnd, ResultEvent
 from dsdbd.http.api.influxql.row_limit import limit_rows
 from dsdbd.http.api.influxql.statement_runner import StatementRunner
 from dsdbd.http.auth.browser_requests import changes, refuse_other_site
 from dsdbd.http.auth.form_login import FormLogin
-from dsdbd.http.server.client_disconnect import cancel_when_gone
-from dsdbd.http.server.responses import header_text, no_content, request_id
-from dsdbd.http.server.streaming import STREAMING
+from dsdbd.http.server.client import AiohttpClient, Client
+from dsdbd.http.server.responses import no_content
 from dsdbd.influxql import parse
 from dsdbd.limits import MAX_ASYNC_QUERIES, MAX_MSGPACK_BYTES_HELD
 from dsdbd.query import QueryCancelled
@@ -34,20 +32,33 @@ from dsdbd.system.memory_budget import Share
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
-    from contextlib import AbstractContextManager
+    from collections.abc import AsyncGenerator, Callable, Mapping
 
     from aiohttp import web
 
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.services import Services
     from dsdbd.http.auth.authorizer import Authorizer
+    from dsdbd.http.auth.credentials import HasCredentials
+    from dsdbd.influxql import ast
 
+    _Audit = Callable[[ast.Statement, str], None]
+
+_Response = TypeVar("_Response")
 _params_decoder = json_decoder(dict[str, object] | None)
 log = structlog.get_logger("query")
 _INLINE_CHARS = 2000
 """Statements up to this length are parsed on the event loop, in a millisecond or two."""
 _BARRIER_TIMEOUT_S = 5.0
+
+
+class Query(msgspec.Struct, frozen=True):
+    """An authorized request: its parameters, its text, the statements in the text, and its user."""
+
+    form: Mapping[str, str]
+    text: str
+    statements: tuple[ast.Statement, ...]
+    user: str | None
 
 
 class QueryHandler:
@@ -57,7 +68,7 @@ class QueryHandler:
         self._services = services
         self._node = services.node
         self._reader = services.reader
-        self._tracked = functools.partial(tracked, services.node, services.queries)
+        self._track = functools.partial(track, services.node, services.queries)
         self._runner = StatementRunner(services, catch_up)
         self._catch_up = catch_up
         self._auth = auth
@@ -80,84 +91,104 @@ class QueryHandler:
             statements = parse(text, params)
         else:
             statements = await asyncio.to_thread(parse, text, params)
-        self._log(request, form, text, user)
-        for statement in statements:
-            self._auth.authorize(user, statement, form.get("db", ""))
+        client, query = AiohttpClient(request), Query(form, text, statements, user)
+        self.log(client, query)
+        self._authorize(query)
+        audit = None
         if changes(statements):
             if form.get("read_only", "") not in ("", "false", "0"):
                 raise ReadOnly("a statement changes something, and the request has read_only=true: nothing was done")
             refuse_other_site(request, form, login_required=self._auth.enabled)
-        level = parse_read_level(form.get("consistency", ""))
-        if form.get("consistency") == "linearizable":
+            audit = functools.partial(audit_statement, request)
+        if form.get("async") == "true":
+            self._start(client, query, await self._context(query), audit)
+            return no_content(request)
+        return await self.answer(client, query, audit)
+
+    def accept(self, form: Mapping[str, str], sender: HasCredentials) -> Query | None:
+        """Return a query that only reads and may be passed to ``answer`` immediately.
+
+        Returns None, without any effect, if the request is invalid or needs more checks.
+        """
+        text, user = form.get("q", "").strip(), None
+        if not 0 < len(text) <= _INLINE_CHARS or "async" in form or not self._catch_up.caught_up:
+            return None
+        if self._auth.enabled and (user := self._auth.known_user(sender.credentials)) is None:
+            return None
+        try:
+            query = Query(form, text, parse(text, _bound_params(form.get("params", ""))), user)
+            if user is not None:
+                self._authorize(query)
+        except DSDBError:
+            return None
+        return None if changes(query.statements) else query
+
+    def log(self, client: Client[object], query: Query) -> None:
+        """Write the text of a query to the log, if the query log is enabled."""
+        if self._node.config.data.query_log_enabled:
+            log_statement(query.text, query.form.get("db", ""), query.user, client.address or "-", client.request_id)
+
+    def _authorize(self, query: Query) -> None:
+        for statement in query.statements:
+            self._auth.authorize(query.user, statement, query.form.get("db", ""))
+
+    async def _context(self, query: Query) -> StatementContext:
+        form = query.form
+        level = parse_read_level(consistency := form.get("consistency", ""))
+        if consistency == "linearizable":
             await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
-        context = StatementContext(
+        return StatementContext(
             self._services,
             form.get("db", ""),
             form.get("rp", ""),
             self._node.clock.now_ns(),
             Cancellation(ReadOptions(level, allows_partial=form.get("partial") == "true", accepts_stale=True)),
-            user,
+            query.user,
         )
-        running = self._tracked(request, statements, text, context.database, context.cancelled)
-        results = self._runner.run(request, statements, context)
-        if form.get("async") == "true":
-            return self._start(request, running, results, text)
-        return await self._answer(request, form, running, results, context.cancelled, len(statements))
 
-    def _log(self, request: web.Request, form: dict[str, str], text: str, user: str | None) -> None:
-        if self._node.config.data.query_log_enabled:
-            log_statement(text, form.get("db", ""), user, request.remote or "-", header_text(request_id(request)))
-
-    async def _answer(
-        self,
-        request: web.Request,
-        form: dict[str, str],
-        running: AbstractContextManager[None],
-        results: AsyncGenerator[ResultEvent, None],
-        cancelled: Cancellation,
-        statement_count: int,
-    ) -> web.StreamResponse:
-        """Send results while they are made; ``running`` lists the request among the running queries meanwhile."""
-        if max_points := parse_max_points(form):
-            results = thin_series(results, max_points, self._reader)
+    async def answer(self, client: Client[_Response], query: Query, audit: _Audit | None = None) -> _Response:
+        """Execute a query and send its results while they are produced. Raises DSDBError and ConnectionError."""
+        context, form, statements = await self._context(query), query.form, query.statements
+        cancelled, events = context.cancelled, self._runner.run(statements, context, client.method, audit)
+        if "max_points" in form and (max_points := parse_max_points(form)):
+            events = thin_series(events, max_points, self._reader)
         try:
-            with running, cancel_when_gone(request, cancelled), self._msgpack_bytes.held() as hold:
-                stream = ResponseStream(request, form, self._reader, cancelled, statement_count, hold=hold)
-                async with contextlib.aclosing(results) as events:
+            with (
+                self._track(client, statements, query.text, context.database, cancelled),
+                client.cancel_when_gone(cancelled),
+                self._msgpack_bytes.held() as hold,
+            ):
+                stream = ResponseStream(client, form, self._reader, cancelled, len(statements), hold=hold)
+                try:
                     if is_chunked(form):
                         return await stream.send_chunks(events)
                     max_rows = self._node.config.http.max_row_limit
                     return await stream.send_document(limit_rows(events, max_rows) if max_rows else events)
+                finally:
+                    await events.aclose()
         except QueryCancelled as error:
-            if request.get(STREAMING):
+            if client.is_streaming:
                 raise
-            stream = ResponseStream(request, form, self._reader, Cancellation(), 1)
+            stream = ResponseStream(client, form, self._reader, Cancellation(), 1)
             return await stream.send_document(_refusal(error))
 
-    def _start(
-        self,
-        request: web.Request,
-        running: AbstractContextManager[None],
-        results: AsyncGenerator[ResultEvent, None],
-        text: str,
-    ) -> web.StreamResponse:
-        """Answer at once and execute the statements afterwards; errors are logged. Raises Overloaded."""
+    def _start(self, client: Client[object], query: Query, context: StatementContext, audit: _Audit | None) -> None:
+        """Execute the statements in the background, and log their errors. Raises Overloaded."""
         if len(self._async_tasks) >= MAX_ASYNC_QUERIES:
             raise Overloaded(f"{MAX_ASYNC_QUERIES} requests with async=true are at work; repeat the request later")
 
         async def work() -> None:
             try:
-                with running:
-                    async for event in results:
+                with self._track(client, query.statements, query.text, context.database, context.cancelled):
+                    async for event in self._runner.run(query.statements, context, client.method, audit):
                         if isinstance(event, ResultEnd) and event.error not in (None, NOT_EXECUTED):
-                            log.warning("async query failed", text=redact(text), error=event.error)
+                            log.warning("async query failed", text=redact(query.text), error=event.error)
             except DSDBError as error:
-                log.warning("async query failed", text=redact(text), error=error.message)
+                log.warning("async query failed", text=redact(query.text), error=error.message)
 
         task = asyncio.get_running_loop().create_task(work())
         self._async_tasks.add(task)
         task.add_done_callback(self._async_tasks.discard)
-        return no_content(request)
 
 
 async def _refusal(error: QueryCancelled) -> AsyncGenerator[ResultEvent, None]:

@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from typing import TYPE_CHECKING
 
 import structlog
 
-from dsdbd.coordinator.reads.query_watch import watched
+from dsdbd.coordinator.reads.query_watch import QueryWatch
 from dsdbd.coordinator.statements.executor import statement_words
 from dsdbd.http.auth.browser_requests import changes
 from dsdbd.http.server.audit_log import log_operation
-from dsdbd.http.server.responses import USER_NAME
-from dsdbd.http.server.streaming import STREAMING
 from dsdbd.influxql import ast, ast_show
 from dsdbd.influxql.format.expressions import to_text
 from dsdbd.influxql.privileges import referenced_databases
@@ -21,13 +18,12 @@ from dsdbd.limits import MAX_LOGGED_HEADER_CHARS, MAX_SHOWN_QUERY_CHARS
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from aiohttp import web
 
     from dsdbd.cluster.local_node import LocalNode
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.running_queries import RunningQueries
+    from dsdbd.http.server.client import Client
 
 log = structlog.get_logger("query")
 _GRACE_S = 1.0
@@ -57,50 +53,48 @@ def audit_statement(request: web.Request, statement: ast.Statement, database: st
         log_operation(request, statement_words(statement), text=to_text(statement), database=database, name=name)
 
 
-@contextlib.contextmanager
-def tracked(
+def track(
     node: LocalNode,
     queries: RunningQueries,
-    request: web.Request,
+    client: Client[object],
     statements: tuple[ast.Statement, ...],
     text: str,
     database: str,
     cancelled: Cancellation,
-) -> Iterator[None]:
-    """Within the block the request is a running query, which KILL QUERY and ``[cluster] query-timeout`` can end.
+) -> QueryWatch:
+    """Add a request to the running queries, and return the context that removes it. Enter the context immediately.
 
-    Both cancel its work at once, and break off the connection if the client does not read the rest of the answer soon.
-    Raises QueryCancelled if ``[cluster] max-concurrent-queries`` are running, and Overloaded at the fixed limit.
+    KILL QUERY and ``[cluster] query-timeout`` cancel its work, and reset the connection if the client does not read the
+    rest of the response soon. Raises QueryCancelled if ``[cluster] max-concurrent-queries`` are running, and Overloaded
+    at the fixed limit.
     """
-    loop = asyncio.get_running_loop()
-    unlimited = all(isinstance(statement, _UNLIMITED) for statement in statements)
-    timers: list[asyncio.TimerHandle] = []
+    is_limited = reads_points = False
+    for statement in statements:
+        is_limited = is_limited or not isinstance(statement, _UNLIMITED)
+        reads_points = reads_points or isinstance(statement, _READS)
 
     def break_off() -> None:
-        if request.get(STREAMING) and request.transport is not None:
-            request.transport.abort()
+        if client.is_streaming:
+            client.abort()
 
     def stop(reason: str) -> None:
         cancelled.cancel(reason)
-        timers.append(loop.call_later(_GRACE_S, break_off))
+        timers.append(asyncio.get_running_loop().call_later(_GRACE_S, break_off))
 
     running = queries.begin(
         lambda: _text_of(statements, text),
         database,
         node.clock.monotonic_s(),
         stop,
-        most=0 if unlimited else node.config.cluster.max_concurrent_queries,
-        reads_points=any(isinstance(statement, _READS) for statement in statements),
-        user=request.get(USER_NAME, ""),
-        address=request.remote or "",
+        most=node.config.cluster.max_concurrent_queries if is_limited else 0,
+        reads_points=reads_points,
+        user=client.user,
+        address=client.address,
         databases=lambda: referenced_databases(statements, database),
     )
-    try:
-        with watched(node, queries, running, cancelled):
-            yield
-    finally:
-        for timer in timers:
-            timer.cancel()
+    watch = QueryWatch(node, queries, running, cancelled)
+    timers = watch.timers
+    return watch
 
 
 def _text_of(statements: tuple[ast.Statement, ...], text: str) -> str:

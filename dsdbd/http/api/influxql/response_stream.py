@@ -7,7 +7,7 @@ its statement; CSV and Arrow have no place for it, so that the connection is bro
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Generic, TypeVar
 
 import msgspec
 import structlog
@@ -17,7 +17,7 @@ from dsdbd.http.api.block_response import BlockResponse, next_block
 from dsdbd.http.api.influxql.chunks import WholeChunker
 from dsdbd.http.api.influxql.result_events import NOT_EXECUTED, Chunking, ResultBegin, ResultEnd, ResultEvent
 from dsdbd.http.server.request_params import epoch_problem, escapes_formulas
-from dsdbd.http.server.responses import ARROW, CSV, JSON, MSGPACK, accepted, header_text
+from dsdbd.http.server.responses import ARROW, CSV, JSON, MSGPACK, header_text
 from dsdbd.limits import CLIENT_STALL_TIMEOUT_S, MAX_CHUNK_ROWS, SMALL_ANSWER_CELLS
 from dsdbd.query import (
     AnswerPart,
@@ -36,14 +36,14 @@ from dsdbd.query import (
 )
 
 if TYPE_CHECKING:
-    from aiohttp import web
-
     from dsdbd.cluster.load.byte_budget import Hold
     from dsdbd.coordinator.reads.cancellation import Cancellation
     from dsdbd.coordinator.reads.select_executor import SelectExecutor
+    from dsdbd.http.server.client import Client
     from dsdbd.query import SeriesBlock, SeriesRows
 
 log = structlog.get_logger("query")
+_Response = TypeVar("_Response")
 _DEFAULT_CHUNK_ROWS = 10_000
 PARTIAL_HEADER = "X-DSDB-Partial"
 """Header of a response that misses shards which could not be read."""
@@ -70,12 +70,12 @@ def _chunk_rows(form: Mapping[str, str]) -> int:
     return int(size) if size.isdigit() else 0
 
 
-class ResponseStream:
+class ResponseStream(Generic[_Response]):
     """The response to one query request."""
 
     def __init__(
         self,
-        request: web.Request,
+        client: Client[_Response],
         form: Mapping[str, str],
         reader: SelectExecutor,
         cancelled: Cancellation,
@@ -89,8 +89,8 @@ class ResponseStream:
         self._cancelled = cancelled
         self._statement_count = statement_count
         self._hold = hold
-        self._content_type = accepted(request)
-        self._body = BlockResponse(request, self._content_type, stall_timeout_s=stall_timeout_s)
+        self._content_type = client.content_type
+        self._body = BlockResponse(client, self._content_type, stall_timeout_s=stall_timeout_s)
         self._pretty = self._content_type == JSON and form.get("pretty") == "true"
         self._epoch = form.get("epoch") or None
         self._escaped = self._content_type == CSV and escapes_formulas(form)
@@ -115,7 +115,7 @@ class ResponseStream:
             return CsvDocument(epoch=self._epoch, escape_formulas=True)
         return DOCUMENTS[self._content_type](epoch=self._epoch)
 
-    async def send_document(self, events: AsyncIterator[ResultEvent]) -> web.StreamResponse:
+    async def send_document(self, events: AsyncIterator[ResultEvent]) -> _Response:
         """Send all results as one document. Raises DSDBError as long as nothing is sent."""
         document = self._new_document()
         indenter = Indenter() if self._pretty else None
@@ -205,7 +205,7 @@ class ResponseStream:
 
     # --- chunks
 
-    async def send_chunks(self, events: AsyncIterator[ResultEvent]) -> web.StreamResponse:
+    async def send_chunks(self, events: AsyncIterator[ResultEvent]) -> _Response:
         """Send chunks, each a document with some rows of one series. Raises as ``send_document`` does.
 
         An Arrow stream consists of record batches and is sent as it is.

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any
 from dsdbd.coordinator.metadata_propagation import propagate_metadata
 from dsdbd.coordinator.statements import Series, StatementContext, execute, needs_post
 from dsdbd.errors import DSDBError, NotFound
-from dsdbd.http.api.influxql.query_tracking import audit_statement
 from dsdbd.http.api.influxql.result_events import NOT_EXECUTED, Chunking, ResultBegin, ResultEnd, ResultEvent
 from dsdbd.influxql import ast, ast_show
 from dsdbd.influxql.format.expressions import to_text
@@ -17,9 +16,7 @@ from dsdbd.query import AnswerPart, QueryCancelled
 from dsdbd.text.typed_text import visible_in_json
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from aiohttp import web
+    from collections.abc import Callable, Iterator
 
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.reads.cancellation import Cancellation
@@ -48,11 +45,16 @@ class StatementRunner:
         self._catch_up = catch_up
 
     async def run(
-        self, request: web.Request, statements: tuple[ast.Statement, ...], context: StatementContext
+        self,
+        statements: tuple[ast.Statement, ...],
+        context: StatementContext,
+        method: str,
+        audit: Callable[[ast.Statement, str], None] | None,
     ) -> AsyncGenerator[ResultEvent, None]:
         """The results of each statement in turn; the first error stops the rest, as in InfluxDB 1.x.
 
         In a GET request, a statement that changes something gets a warning, because it should be sent with POST.
+        ``audit`` is called with each statement and the database before the statement is executed.
         Raises DSDBError instead of yielding it where a single statement fails by a fault of the cluster.
         """
         failed, options = False, context.cancelled.options
@@ -65,8 +67,10 @@ class StatementRunner:
             options.begin_statement(stores_result=isinstance(statement, ast.Select) and statement.target is not None)
             try:
                 context.cancelled.check()
-                series = await self.execute(request, statement, context)
-                deprecated = needs_post(statement, context) if request.method == "GET" else None
+                if audit is not None:
+                    audit(statement, context.database)
+                series = await self.execute(statement, context)
+                deprecated = needs_post(statement, context) if method == "GET" else None
                 warning = options.message()
                 texts = [warning, "" if deprecated is None else _deprecation(deprecated)]
                 begun = options.answer_begun = True
@@ -90,12 +94,11 @@ class StatementRunner:
                 yield ResultBegin(number)
             yield ResultEnd(number, reason)
 
-    async def execute(self, request: web.Request, statement: ast.Statement, context: StatementContext) -> Series:
+    async def execute(self, statement: ast.Statement, context: StatementContext) -> Series:
         """Execute a statement; if it names something unknown, execute it again with the newest metadata.
 
         The other nodes learn of a change of the metadata before the client gets its answer.
         """
-        audit_statement(request, statement, context.database)
         before = self._metadata.state
         try:
             series = await execute(statement, context)

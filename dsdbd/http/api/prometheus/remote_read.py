@@ -12,8 +12,8 @@ from aiohttp import web
 from dsdbd.cluster.load.byte_budget import ByteBudget
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.errors import Forbidden, NotFound, RequestError
-from dsdbd.http.api.influxql.query_tracking import tracked
-from dsdbd.http.server.client_disconnect import cancel_when_gone
+from dsdbd.http.api.influxql.query_tracking import track
+from dsdbd.http.server.client import AiohttpClient
 from dsdbd.http.server.request_body import read_body
 from dsdbd.http.server.request_params import as_meant
 from dsdbd.influxql.format.expressions import to_text
@@ -82,11 +82,11 @@ class RemoteReadHandler:
         if not measurements:
             return result
         statement = query.statement(database, policy.name, measurements)
-        running = tracked(
-            self._node, self._services.queries, request, (statement,), to_text(statement), database, cancelled
-        )
-        reader = self._services.reader
-        with running, cancel_when_gone(request, cancelled):
+        reader, queries, client = self._services.reader, self._services.queries, AiohttpClient(request)
+        with (
+            track(self._node, queries, client, (statement,), to_text(statement), database, cancelled),
+            client.cancel_when_gone(cancelled),
+        ):
             answer = await reader.select(statement, self._node.clock.now_ns(), cancelled)
             async with contextlib.aclosing(answer) as parts:
                 async for part in parts:

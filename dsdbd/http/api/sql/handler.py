@@ -15,6 +15,7 @@ from dsdbd.http.api.influxql.query_tracking import log_statement
 from dsdbd.http.api.influxql.response_stream import WARNING_HEADER
 from dsdbd.http.api.sql.request import CONTENT_TYPES, SqlRequest, read_request
 from dsdbd.http.auth.form_login import FormLogin
+from dsdbd.http.server.client import AiohttpClient
 from dsdbd.http.server.client_disconnect import cancel_when_gone
 from dsdbd.http.server.responses import error_response, header_text, request_id
 from dsdbd.limits import SMALL_ANSWER_CELLS
@@ -84,7 +85,7 @@ class SqlHandler:
             return await gone.guard(asyncio.ensure_future(self._answer(request, asked, session)))
 
     async def _answer(self, request: web.Request, asked: SqlRequest, session: SqlSession) -> web.StreamResponse:
-        body = BlockResponse(request, CONTENT_TYPES[asked.format], packs=asked.format != "parquet")
+        body = BlockResponse(AiohttpClient(request), CONTENT_TYPES[asked.format], packs=asked.format != "parquet")
         # Loaded with the first statement, as DuckDB is.
         from dsdbd.sql.output import DOCUMENTS, SpreadsheetTable
 
@@ -107,7 +108,9 @@ class SqlHandler:
         response.body = msgspec.json.encode(told) + b"\n"
         return response
 
-    async def _send(self, asked: SqlRequest, session: SqlSession, document: TableDocument, body: BlockResponse) -> None:
+    async def _send(
+        self, asked: SqlRequest, session: SqlSession, document: TableDocument, body: BlockResponse[web.StreamResponse]
+    ) -> None:
         async with await self._engine.run(asked.text, session, asked.parameters) as answer:
             if answer.warning:
                 body.headers[WARNING_HEADER] = header_text(answer.warning)

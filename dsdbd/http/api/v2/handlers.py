@@ -160,7 +160,8 @@ class V2Routes:
         self._authorize(request, user, statement, "")
         now_ns = self._node.clock.now_ns()
         context = StatementContext(self._services, "", "", now_ns, Cancellation(), user)
-        await self._runner.execute(request, statement, context)
+        audit_statement(request, statement, "")
+        await self._runner.execute(statement, context)
 
     def _authorize(self, request: web.Request, user: str | None, statement: ast.Statement, database: str) -> None:
         """Log a statement; raises Forbidden unless the user may run it."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING
 
 import structlog
 from msgspec.structs import replace
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.writes.field_types import DroppedPoints
     from dsdbd.http.api.writes.formats import Target
     from dsdbd.http.auth.authorizer import Authorizer
-    from dsdbd.http.auth.credentials import Credentials
+    from dsdbd.http.auth.credentials import HasCredentials
     from dsdbd.http.server.request_stats import RequestStats
     from dsdbd.inputs.intake import Intake
     from dsdbd.model.line_protocol.parsed import Parsed
@@ -38,14 +38,6 @@ log = structlog.get_logger("http")
 LINE_PROTOCOL = BodyFormat()
 NO_ADDRESS = "-"
 """The address of a client whose connection has none."""
-
-
-class HasCredentials(Protocol):
-    """A request of which the credentials are read when somebody asks."""
-
-    @property
-    def credentials(self) -> Credentials | None:
-        """None where the request has none, or none that can be read."""
 
 
 class WriteHandler:

@@ -1,0 +1,123 @@
+"""Sends the response to a query that the fast path serves, in one piece or in HTTP chunks."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any
+
+from dsdbd.http.api.block_response import gzip_compressor
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from dsdbd.coordinator.reads.cancellation import Cancellation
+    from dsdbd.http.fast_path.request_head import QueryHead
+
+_INLINE_GZIP_BYTES = 64 << 10
+"""Larger blocks are compressed in a thread."""
+
+
+class QueryClient:
+    """The ``Client`` of one query. ``size_bytes`` counts the bytes of the response body that were sent."""
+
+    def __init__(
+        self,
+        transport: asyncio.Transport,
+        common_headers: Callable[[str], bytes],
+        head: QueryHead,
+        address: str,
+        user: str,
+        request_id: str,
+    ) -> None:
+        """``common_headers`` returns the end of a response head for a request ID."""
+        self.method = head.method
+        self.address = address
+        self.user = user
+        self.request_id = request_id
+        self.content_type = head.headers.response_type
+        self.accepts_gzip = head.headers.accepts_gzip
+        self.is_streaming = False
+        self.size_bytes = 0
+        self._transport = transport
+        self._common_headers = common_headers
+        self._compressor: Any = None
+        self._cancelled: Cancellation | None = None
+        self._resumed: asyncio.Event | None = None
+
+    def send(self, content_type: str, headers: Mapping[str, str], body: bytes) -> None:
+        """Send a complete response."""
+        self._write(self._head(content_type, headers, f"Content-Length: {len(body)}") + body)
+        self.size_bytes = len(body)
+
+    async def start(self, content_type: str, headers: Mapping[str, str], *, gzip: bool) -> None:
+        """Start a stream."""
+        self.is_streaming = True
+        if gzip:
+            self._compressor, headers = gzip_compressor(), {**headers, "Content-Encoding": "gzip"}
+        self._write(self._head(content_type, headers, "Transfer-Encoding: chunked"))
+
+    async def write(self, block: bytes) -> None:
+        """Send a part of the stream, and wait while the transport's buffer is full."""
+        if self._compressor is not None:
+            compress = self._compressor.compress
+            block = compress(block) if len(block) <= _INLINE_GZIP_BYTES else await asyncio.to_thread(compress, block)
+        self._write_chunk(block)
+        if self._resumed is not None:
+            await self._resumed.wait()
+
+    async def finish(self) -> None:
+        """Send the last chunk."""
+        if self._compressor is not None:
+            self._write_chunk(self._compressor.flush())
+        self._write(b"0\r\n\r\n")
+
+    def abort(self) -> None:
+        """Reset the connection."""
+        self._transport.abort()
+
+    def _head(self, content_type: str, headers: Mapping[str, str], framing: str) -> bytes:
+        lines = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
+        start = f"HTTP/1.1 200 OK\r\nContent-Type: {content_type}\r\n{lines}{framing}\r\n"
+        return start.encode() + self._common_headers(self.request_id)
+
+    def _write_chunk(self, data: bytes) -> None:
+        if data:  # An empty chunk would end the response.
+            self._write(b"%x\r\n%b\r\n" % (len(data), data))
+            self.size_bytes += len(data)
+
+    def _write(self, data: bytes) -> None:
+        if self._transport.is_closing():
+            raise ConnectionResetError("the client has disconnected")
+        self._transport.write(data)
+
+    # --- events of the connection
+
+    def pause_writing(self) -> None:
+        """Make ``write`` wait."""
+        self._resumed = asyncio.Event()
+
+    def resume_writing(self) -> None:
+        """Let ``write`` continue."""
+        if self._resumed is not None:
+            self._resumed.set()
+            self._resumed = None
+
+    def connection_lost(self) -> None:
+        """Cancel the query."""
+        self.resume_writing()
+        if self._cancelled is not None:
+            self._cancelled.cancel()
+
+    def cancel_when_gone(self, cancelled: Cancellation) -> QueryClient:
+        """Return this object as a context that cancels a query if the client disconnects or the block raises."""
+        self._cancelled = cancelled
+        return self
+
+    def __enter__(self) -> None:
+        if self._transport.is_closing():
+            self.connection_lost()
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if error is not None and self._cancelled is not None:
+            self._cancelled.cancel()
+        self._cancelled = None

@@ -1,0 +1,106 @@
+"""The client of a request whose response can be long, regardless of whether aiohttp or the fast path serves it."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import TYPE_CHECKING, Protocol, TypeVar
+
+from aiohttp import web
+
+from dsdbd.http.server.client_disconnect import cancel_when_gone
+from dsdbd.http.server.responses import USER_NAME, accepted, header_text, request_id
+from dsdbd.http.server.streaming import STREAMING, finish_stream, start_stream
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from dsdbd.coordinator.reads.cancellation import Cancellation
+
+_Response_co = TypeVar("_Response_co", covariant=True)
+
+
+class Client(Protocol[_Response_co]):
+    """Identifies the sender of a request, and sends the response, either with ``send`` or as a stream.
+
+    ``address`` and ``user`` are empty if they are unknown. ``content_type`` is the format that the client accepts.
+    """
+
+    method: str
+    address: str
+    user: str
+    request_id: str
+    content_type: str
+    accepts_gzip: bool
+
+    @property
+    def is_streaming(self) -> bool:
+        """Whether a stream has started, so that an error can no longer change the status."""
+
+    def send(self, content_type: str, headers: Mapping[str, str], body: bytes) -> _Response_co:
+        """Send a complete response with status 200."""
+
+    async def start(self, content_type: str, headers: Mapping[str, str], *, gzip: bool) -> None:
+        """Start a stream with status 200."""
+
+    async def write(self, block: bytes) -> None:
+        """Send a part of the stream, and wait if the client reads slowly. Raises ConnectionError."""
+
+    async def finish(self) -> _Response_co:
+        """Mark the stream as complete."""
+
+    def abort(self) -> None:
+        """Reset the connection."""
+
+    def cancel_when_gone(self, cancelled: Cancellation) -> contextlib.AbstractContextManager[None]:
+        """Return a context that cancels a query if the client disconnects or the block raises."""
+
+
+class AiohttpClient:
+    """The ``Client`` of a request that aiohttp serves. Create it after authentication."""
+
+    def __init__(self, request: web.Request) -> None:
+        self.method = request.method
+        self.address = request.remote or ""
+        self.user = request.get(USER_NAME, "")
+        self.request_id = header_text(request_id(request))
+        self.content_type = accepted(request)
+        self.accepts_gzip = "gzip" in request.headers.get("Accept-Encoding", "")
+        self._request = request
+        self._stream: web.StreamResponse | None = None
+
+    @property
+    def is_streaming(self) -> bool:
+        """Whether a stream has started."""
+        return bool(self._request.get(STREAMING))
+
+    def send(self, content_type: str, headers: Mapping[str, str], body: bytes) -> web.StreamResponse:
+        """Return the response, which aiohttp sends."""
+        return web.Response(body=body, content_type=content_type, headers=headers)
+
+    async def start(self, content_type: str, headers: Mapping[str, str], *, gzip: bool) -> None:
+        """Start a stream."""
+        self._stream = web.StreamResponse(headers=headers)
+        self._stream.content_type = content_type
+        if gzip:
+            self._stream.enable_compression(web.ContentCoding.gzip)
+        await start_stream(self._request, self._stream)
+
+    async def write(self, block: bytes) -> None:
+        """Send a part of the stream."""
+        assert self._stream is not None, "the stream has started"
+        await self._stream.write(block)
+
+    async def finish(self) -> web.StreamResponse:
+        """Mark the stream as complete."""
+        assert self._stream is not None, "the stream has started"
+        await finish_stream(self._request, self._stream)
+        return self._stream
+
+    def abort(self) -> None:
+        """Reset the connection."""
+        if self._request.transport is not None:
+            self._request.transport.abort()
+
+    def cancel_when_gone(self, cancelled: Cancellation) -> contextlib.AbstractContextManager[None]:
+        """Return a context that polls the connection."""
+        return cancel_when_gone(self._request, cancelled)
