@@ -67,7 +67,9 @@ def literal_alternatives(pattern: str) -> tuple[str, ...] | None:
     found = _ALTERNATIVES.fullmatch(pattern)
     if found is None:
         return None
-    return tuple([_ESCAPE.sub(r"\1", text) for text in _LITERAL.findall(found[1] or found[2])])
+    return tuple(
+        [_ESCAPE.sub(r"\1", text) if "\\" in text else text for text in _LITERAL.findall(found[1] or found[2])]
+    )
 
 
 def matches(predicate: TagPredicate, series: Series) -> bool:

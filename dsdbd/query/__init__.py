@@ -51,7 +51,7 @@ from dsdbd.query.paging.row_slices import RowSlices
 from dsdbd.query.paging.steps import Emit, Fetch, Steps
 from dsdbd.query.plan.by_types import TypedPlans, plan_by_types
 from dsdbd.query.plan.deletion import MAX_NS, MIN_NS, Deletion, ValueDeletion, depends_on_fields, plan_deletions
-from dsdbd.query.plan.planner import plan_select
+from dsdbd.query.plan.planner import plan_select, time_parts
 from dsdbd.query.plan.sources import divide_by_types, pin_fields, qualify_sources, select_measurements, sources_of
 from dsdbd.query.plan.subqueries import NestedPlan, has_subqueries
 from dsdbd.query.plan.subquery_scope import read_range, subquery_source
@@ -142,5 +142,6 @@ __all__ = [
     "sources_of",
     "subquery_shards",
     "subquery_source",
+    "time_parts",
     "within_text_limit",
 ]

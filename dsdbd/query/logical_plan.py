@@ -306,28 +306,22 @@ def range_starts(ranges: Sequence[tuple[int, int]]) -> list[int]:
 
 def predicate_to_wire(predicate: TagPredicate) -> list[Any]:
     """Encode a tag predicate as nested lists."""
-    match predicate:
-        case TagEquals(key, value, negated):
-            return ["=", key, value, negated]
-        case TagMatches(key, pattern, negated):
-            return ["~", key, pattern, negated]
-        case AllOf(parts):
-            return ["and", *[predicate_to_wire(part) for part in parts]]
-        case AnyOf(parts):
-            return ["or", *[predicate_to_wire(part) for part in parts]]
+    if isinstance(predicate, TagEquals):
+        return ["=", predicate.key, predicate.value, predicate.negated]
+    if isinstance(predicate, TagMatches):
+        return ["~", predicate.key, predicate.pattern, predicate.negated]
+    return ["and" if isinstance(predicate, AllOf) else "or", *map(predicate_to_wire, predicate.parts)]
 
 
 def predicate_from_wire(wire: list[Any]) -> TagPredicate:
     """Decode a tag predicate from nested lists; raises CorruptData."""
     match wire:
-        case ["=", str(key), str(value), bool(negated)]:
-            return TagEquals(key, value, negated)
-        case ["~", str(key), str(pattern), bool(negated)]:
-            return TagMatches(key, pattern, negated)
+        case ["=" | "~" as op, key, text, negated] if type(key) is type(text) is str and type(negated) is bool:
+            return TagEquals(key, text, negated) if op == "=" else TagMatches(key, text, negated)
         case ["and", *parts]:
-            return AllOf(tuple(predicate_from_wire(part) for part in parts))
+            return AllOf(tuple(map(predicate_from_wire, parts)))
         case ["or", *parts]:
-            return AnyOf(tuple(predicate_from_wire(part) for part in parts))
+            return AnyOf(tuple(map(predicate_from_wire, parts)))
     raise CorruptData(f"a query plan holds a tag predicate that is none: {wire!r:.80}")
 
 

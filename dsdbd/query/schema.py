@@ -69,6 +69,8 @@ def merge_schema(first: MeasurementSchema, second: MeasurementSchema) -> Measure
     """Union of two schemas."""
     if (first.subquery is None) is not (second.subquery is None):
         first, second = _as_stored(first), _as_stored(second)
+    elif first.subquery is None and first.fields == second.fields and not (first.mixed_fields or second.mixed_fields):
+        return MeasurementSchema(first.fields, first.tags | second.tags, _merge_extents(first.extents + second.extents))
     fields, mixed = dict(first.fields), {**first.mixed_fields}
     for name, kinds in second.mixed_fields.items():
         mixed[name] = kinds.union(mixed.get(name, ()))

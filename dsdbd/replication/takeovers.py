@@ -54,6 +54,8 @@ class PendingTakeovers:
 
     async def wait_for(self, places: Iterable[ShardPlace], timeout_s: float) -> None:
         """Wait until this node may answer for all of these shards. Raises ShardUnavailable."""
+        if not self.by_shard:
+            return
         pending = {place.shard.id: self.by_shard[place.shard.id] for place in places if place.shard.id in self.by_shard}
         try:
             async with asyncio.timeout(timeout_s):

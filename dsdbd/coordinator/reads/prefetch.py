@@ -28,9 +28,13 @@ _ENTRY_BYTES, _NAME_BYTES, _EXTENT_BYTES = 1_000, 150, 150
 
 
 class Prefetched(NamedTuple):
-    """The partial results that all owners returned for a plan. ``points_before`` does not count their values."""
+    """The partial results that all owners returned for the only plan in ``typed``, which is for ``guessed``.
 
-    plan: SelectPlan
+    ``points_before`` does not count their values.
+    """
+
+    guessed: Schemas
+    typed: query.TypedPlans
     answers: list[OwnerAnswer]
     points_before: int
 
@@ -53,6 +57,19 @@ class RecentSchemas:
         extents = sum(len(one.extents) for one in schemas.values())
         size_bytes = _ENTRY_BYTES + _NAME_BYTES * len(names) + sum(map(len, names)) + _EXTENT_BYTES * extents
         self._cache.put(key, schemas, size_bytes)
+
+
+def have_same_columns(first: Schemas, second: Schemas) -> bool:
+    """Return whether schemas of the same sources differ at most in their extents, on which no plan depends."""
+    for source, schemas in first.items():
+        others = second[source]
+        if schemas.keys() != others.keys():
+            return False
+        for name, one in schemas.items():
+            other = others[name]
+            if one.fields != other.fields or one.tags != other.tags or one.mixed_fields != other.mixed_fields:
+                return False
+    return True
 
 
 def whole_fetch(plan: SelectPlan, schemas: Schemas) -> query.Fetch | None:

@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
-from zoneinfo import ZoneInfo
 
 import msgspec
 
 from dsdbd import query
 from dsdbd.coordinator.reads.scatter_gather import ReadRequest
-from dsdbd.errors import NotFound
-from dsdbd.influxql.where import split_condition
 from dsdbd.meta.state import lookups
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from dsdbd.influxql import ast
+    from dsdbd.influxql.where import TimePart
     from dsdbd.meta.state import MetaState
     from dsdbd.meta.state.lookups import ShardPlace
 
@@ -54,17 +54,17 @@ def requested_shards(state: MetaState, request: ReadRequest) -> tuple[ShardPlace
     A delete by value also reads the schema and the rows of dropped shards that UNDROP can restore.
     """
     wanted = set(request.shards)
-    try:
-        owner, policy = (
-            lookups.database(state, request.database),
-            lookups.policy(state, request.database, request.policy),
-        )
-        shards = ((group, shard) for group in policy.shard_groups for shard in group.shards if shard.id in wanted)
-        places = tuple([lookups.ShardPlace(owner, policy, group, shard) for group, shard in shards])
-    except NotFound:
-        places = ()
+    places: list[ShardPlace] = []
+    owner = state.databases.get(request.database)
+    policy = None if owner is None else lookups.resolve_policy(owner, request.policy or None)
+    if owner is not None and policy is not None:
+        # Most queries read recent points, so the search starts with the newest shard group.
+        for group in reversed(policy.shard_groups):
+            places[:0] = [lookups.ShardPlace(owner, policy, group, one) for one in group.shards if one.id in wanted]
+            if len(places) == len(wanted):
+                break
     if places or request.kind not in ("schema", "rows"):
-        return places
+        return tuple(places)
     return tuple(place for place in lookups.dropped_shards(state) if place.shard.id in wanted)
 
 
@@ -84,9 +84,7 @@ def schema_requests(state: MetaState, statement: ast.Select) -> dict[Source, Rea
     return wanted
 
 
-def time_range(statement: ast.Select, now_ns: int) -> tuple[int, int]:
-    """The first and the last time that a statement reads."""
-    zone = ZoneInfo(statement.timezone) if statement.timezone else None
-    _, span = split_condition(statement.condition, now_ns, zone)
-    low = MIN_TIME_NS if span.min_ns is None else span.min_ns
-    return low, MAX_TIME_NS if span.max_ns is None else span.max_ns
+def time_range(parts: Sequence[TimePart]) -> tuple[int, int]:
+    """Return the first and the last timestamp that a statement with these time ranges reads."""
+    low, high = parts[0].times.min_ns, parts[-1].times.max_ns
+    return MIN_TIME_NS if low is None else low, MAX_TIME_NS if high is None else high

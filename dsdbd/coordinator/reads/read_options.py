@@ -117,6 +117,8 @@ class ReadOptions(msgspec.Struct):
 
     def message(self) -> str:
         """Return the warning about missing shards, stale replicas and omitted values; empty if there is none."""
+        if not (self.unverified or self.missing):
+            return self.warning
         stale = self.unverified and (
             f"{STALE_RESULT}, because a replica that may have missed writes could not be compared with "
             f"a majority of the owners ({self.unverified}); retry, or check the nodes with `dsdb status`"

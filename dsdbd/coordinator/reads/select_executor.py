@@ -7,10 +7,10 @@ names it: an answer never misses rows silently.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from functools import partial
 from typing import TYPE_CHECKING
 
+import msgspec
 from msgspec.structs import replace
 
 from dsdbd import query
@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.queried_shards import Source
     from dsdbd.coordinator.reads.replica_health import ReplicaHealth
     from dsdbd.influxql import ast
+    from dsdbd.influxql.where import TimePart
     from dsdbd.meta.state.lookups import ShardPlace
     from dsdbd.query import MeasurementSchema, OwnerAnswer, PartialResult, SelectPlan, Steps
     from dsdbd.query.schema import Schemas
@@ -50,6 +51,15 @@ if TYPE_CHECKING:
 _SMALL_BYTES = 256 << 10
 """Partial results up to this size are encoded, decoded and merged on the event loop."""
 _FEW_NAMES = 4
+
+
+class _Select(msgspec.Struct, frozen=True):
+    """A statement with its time ranges. ``is_small``: it may be planned on the event loop, and be prefetched."""
+
+    statement: ast.Select
+    now_ns: int
+    times: Sequence[TimePart]
+    is_small: bool
 
 
 class SelectExecutor:
@@ -76,20 +86,24 @@ class SelectExecutor:
         exhaust it. Both raise RequestError, NotFound, ShardUnavailable and QueryCancelled.
         """
         await self._threads.wait_for_turn(cancelled)
-        is_small = query.is_small_statement(statement)
-        schemas, prefetched = await self._schemas(statement, now_ns, cancelled, may_prefetch=is_small)
-        plans, warning = await self._threads.step(
-            partial(self._plan, statement, schemas, now_ns),
-            cancelled,
-            may_be_small=is_small and query.is_small_schema(schemas),
-        )
+        asked = _Select(statement, now_ns, query.time_parts(statement, now_ns), query.is_small_statement(statement))
+        schemas, prefetched = await self._schemas(asked, cancelled)
+        if prefetched is not None and prefetch.have_same_columns(prefetched.guessed, schemas):
+            plans, warning = prefetched.typed
+        else:
+            may_be_small = asked.is_small and query.is_small_schema(schemas)
+            plans, warning = await self._threads.step(
+                partial(self._plan, asked, schemas), cancelled, may_be_small=may_be_small
+            )
         cancelled.options.warning = cancelled.options.warning or warning
         if prefetched is not None:
-            if len(plans) == 1 and plans[0].plan == prefetched.plan:
-                result = await self._merge(prefetched.plan, prefetched.answers, cancelled)
+            if plans == prefetched.typed.plans:
+                result = await self._merge(plans[0].plan, prefetched.answers, cancelled)
                 if result is not None:
-                    return self._stream(None, query.Emit(prefetched.plan, result, last=True), cancelled)
+                    return self._stream(None, query.Emit(plans[0].plan, result, last=True), cancelled)
             cancelled.points.used = prefetched.points_before
+        if len(plans) == 1 and not plans[0].inner:
+            return await self.run(query.paginate(plans[0].plan, schemas), cancelled)
         results = [
             subqueries.parts(self, nested, schemas, cancelled)
             if nested.inner
@@ -98,13 +112,13 @@ class SelectExecutor:
         ]
         return results[0] if len(results) == 1 else interleave(results, ascending=statement.ascending)
 
-    def _plan(self, statement: ast.Select, schemas: Schemas, now_ns: int) -> query.TypedPlans:
+    def _plan(self, asked: _Select, schemas: Schemas) -> query.TypedPlans:
         """Plan a SELECT within the configured limits. Raises RequestError."""
-        typed = query.plan_by_types(statement, schemas, now_ns)
+        typed = query.plan_by_types(asked.statement, schemas, asked.now_ns, asked.times)
         if most := self._node.config.cluster.max_select_buckets:
             limited = [replace(one, plan=limit_buckets(one.plan, most)) for one in typed.plans]
             # The rows of a subquery are read regardless of the limit, so the outer statement is only checked.
-            typed = typed if query.has_subqueries(statement) else typed._replace(plans=limited)
+            typed = typed if query.has_subqueries(asked.statement) else typed._replace(plans=limited)
         return typed
 
     async def run(self, steps: Steps, cancelled: Cancellation) -> AsyncGenerator[AnswerPart, None]:
@@ -157,7 +171,7 @@ class SelectExecutor:
     ) -> PartialResult | None:
         if len(answers) == 1 and isinstance(answers[0], query.PartialResult):
             return answers[0]
-        if any(raw == b"" for raw in answers if isinstance(raw, bytes)):
+        if b"" in [raw for raw in answers if isinstance(raw, bytes)]:
             return None
         is_small = sum(map(_size_bytes, answers)) <= _SMALL_BYTES
         return await self._threads.step(partial(merged, plan, answers), cancelled, may_be_small=is_small)
@@ -168,8 +182,10 @@ class SelectExecutor:
         """Return one response for each node that reads shards of an inclusive time range."""
         shards = self._all_local(request, times, cancelled)
         if shards is not None:
-            with contextlib.suppress(Unavailable):
+            try:
                 return [await self._run(request, shards, plan, cancelled)]
+            except Unavailable:
+                pass
         places = shards_between(self._node.metadata.state, request.database, request.policy, *times)
         return await self._scatter.gather(ShardsRequest(request, places, plan, *times), cancelled)
 
@@ -227,26 +243,29 @@ class SelectExecutor:
 
     async def schemas(self, statement: ast.Select, now_ns: int, cancelled: Cancellation) -> Schemas:
         """Return the fields and tags of every measurement that a statement may read."""
-        schemas, _ = await self._schemas(statement, now_ns, cancelled, may_prefetch=False)
+        schemas, _ = await self._schemas(
+            _Select(statement, now_ns, query.time_parts(statement, now_ns), False), cancelled
+        )
         return schemas
 
-    async def _schemas(
-        self, statement: ast.Select, now_ns: int, cancelled: Cancellation, *, may_prefetch: bool
-    ) -> tuple[Schemas, prefetch.Prefetched | None]:
+    async def _schemas(self, asked: _Select, cancelled: Cancellation) -> tuple[Schemas, prefetch.Prefetched | None]:
         """Return the schemas, and the partial results if the requests to other nodes could include a plan."""
-        requests = schema_requests(self._node.metadata.state, statement)
-        times = time_range(statement, now_ns)
+        requests, times = schema_requests(self._node.metadata.state, asked.statement), time_range(asked.times)
         found: dict[Source, dict[str, MeasurementSchema]] = {}
         prefetched = None
         for source, request in requests.items():
             if (shards := self._all_local(request, times, cancelled)) is not None:
-                with contextlib.suppress(Unavailable):
+                try:
                     read = partial(self._executor.schema, request, shards)
                     found[source] = await self._threads.step(read, cancelled, may_be_small=_names_few(request))
                     continue
-            may_guess = may_prefetch and len(requests) == 1
-            if may_guess and (both := await self._prefetch(statement, request, times, now_ns, cancelled)) is not None:
+                except Unavailable:
+                    pass
+            may_guess = asked.is_small and len(requests) == 1
+            if may_guess and (both := await self._prefetch(asked, request, times, cancelled)) is not None:
                 found[source], prefetched = both
+                if prefetch.have_same_columns(prefetched.guessed, found):
+                    continue
             else:
                 places = shards_between(self._node.metadata.state, *source, *times)
                 part = ShardsRequest(request, places, None, *times)
@@ -256,17 +275,17 @@ class SelectExecutor:
         return found, prefetched
 
     async def _prefetch(
-        self, statement: ast.Select, request: ReadRequest, times: tuple[int, int], now_ns: int, cancelled: Cancellation
+        self, asked: _Select, request: ReadRequest, times: tuple[int, int], cancelled: Cancellation
     ) -> tuple[dict[str, MeasurementSchema], prefetch.Prefetched] | None:
         """Request the schemas together with the result of a guessed plan; None if that is not possible."""
-        guessed = {(request.database, request.policy): self._recent_schemas.get(request) or {}}
-        if not any(guessed.values()) or not query.is_small_schema(guessed):
+        recent = self._recent_schemas.get(request)
+        if not recent or not query.is_small_schema(guessed := {(request.database, request.policy): recent}):
             return None
         try:
-            plans, _ = self._plan(statement, guessed, now_ns)
+            typed = self._plan(asked, guessed)
         except RequestError:
             return None  # The statement may be valid for the actual schemas.
-        step = prefetch.whole_fetch(plans[0].plan, guessed) if len(plans) == 1 else None
+        step = prefetch.whole_fetch(typed.plans[0].plan, guessed) if len(typed.plans) == 1 else None
         if step is None:
             return None
         first_ns, last_ns = query.read_range(step.plan)
@@ -280,7 +299,7 @@ class SelectExecutor:
         if split is None:
             cancelled.points.used = points
             return None
-        return split[0], prefetch.Prefetched(step.plan, split[1], points)
+        return split[0], prefetch.Prefetched(guessed, typed, split[1], points)
 
     async def shard_schemas(
         self,

@@ -37,7 +37,7 @@ def finish(
     after ``cancelled`` has returned True.
     """
     states, tables = partial.states, partial.tables
-    if (states is None or not len(states)) and all(table is None or not len(table) for table in tables):
+    if not states and not any(tables):
         return
     query_memory.reserve(partial.size_bytes())
     if not plan.calls:
@@ -60,24 +60,29 @@ def finish(
         positions.append(position)
     if not finished:
         return
-    rows, values = _join_calls(plan, align_groups(finished))
+    rows, values = _join_calls(plan, finished)
     yield from _series_block(plan, rows, dict(zip(positions, values, strict=True)))
 
 
 def _finish_calls_together(plan: SelectPlan, states: AggregateStates) -> tuple[Table, dict[int, Column]] | None:
     """Rows of all calls in one pass; None if the calls need rows of their own."""
-    if any(call.transforms or aggregates.partial_form(plan, call) != "states" for call in plan.calls):
-        return None
-    values = [final_values(call, position, states) for position, call in enumerate(plan.calls)]
-    if any(value.valid is not None for value in values) and (
-        plan.limit or plan.offset or plan.slimit or plan.soffset or not plan.bounded_below
-    ):
+    columns, has_gaps = {}, False
+    for call in plan.calls:
+        if call.transforms or aggregates.partial_form(plan, call) != "states":
+            return None
+    for position, call in enumerate(plan.calls):
+        columns[f"v{position}"] = value = final_values(call, position, states)
+        has_gaps = has_gaps or value.valid is not None
+    if has_gaps and (plan.limit or plan.offset or plan.slimit or plan.soffset or not plan.bounded_below):
         return None  # Limits and first buckets are each call's own.
-    rows = _table_of_states(states, {f"v{position}": value for position, value in enumerate(values)})
+    rows = _table_of_states(states, columns)
     rows = fill_calls(plan, plan.calls, rows) if plan.interval_ns else _at_range_start(plan, rows)
     rows = _apply_limits(plan, _in_answer_order(plan, rows))
-    positions = [position for position, value in enumerate(values) if value.valid is None or bool(value.valid.any())]
-    return rows, {position: rows.columns[f"v{position}"] for position in positions}
+    return rows, {
+        position: rows.columns[name]
+        for position, (name, value) in enumerate(columns.items())
+        if value.valid is None or np.count_nonzero(value.valid)
+    }
 
 
 def _table_of_states(states: AggregateStates, columns: Mapping[str, Column]) -> Table:
@@ -149,6 +154,7 @@ def _join_calls(plan: SelectPlan, tables: list[Table]) -> tuple[Table, list[Colu
     """Join the rows of all calls by group and time; a call without a row there has no value."""
     if len(tables) == 1:
         return tables[0], [tables[0].columns["value"]]
+    tables = align_groups(tables)
     group = np.concatenate([table.group for table in tables])
     time = np.concatenate([table.time for table in tables])
     occurrence = np.concatenate([_occurrence(table) for table in tables])
@@ -175,7 +181,7 @@ def _occurrence(table: Table) -> Int64s:
 
 
 def _series_block(plan: SelectPlan, rows: Table, calls: Mapping[int, Column]) -> Iterator[SeriesBlock]:
-    if len(rows) == 0:
+    if (size := len(rows.time)) == 0:
         return
 
     def lookup(leaf: Slot | FieldLeaf | TagLeaf) -> Column | None:
@@ -193,9 +199,12 @@ def _series_block(plan: SelectPlan, rows: Table, calls: Mapping[int, Column]) ->
             return carry_forward(column, rows.group)
         return column
 
-    data = [nan_to_missing(to_column(evaluate(column.expr, lookup), len(rows))) for column in plan.columns]
+    data = []
+    for output in plan.columns:
+        column = lookup(output.expr) if type(output.expr) is Slot else None
+        data.append(nan_to_missing(to_column(evaluate(output.expr, lookup), size) if column is None else column))
     titles = (plan.time_name, *[column.name for column in plan.columns])
-    starts = run_starts(rows.group)
+    starts = np.zeros(1, np.int64) if len(rows.groups.name_codes) == 1 else run_starts(rows.group)
     times = Column(FieldType.INTEGER, rows.time)
     dimensions = tuple(plan.dimensions)
     yield SeriesBlock(rows.groups, rows.group[starts], starts, dimensions, titles, (times, *data), plan.timezone)
@@ -206,6 +215,6 @@ def nan_to_missing(column: Column) -> Column:
     if column.type is not FieldType.FLOAT:
         return column
     bad = np.isnan(column.values)
-    if not bool(bad.any()):
+    if not np.count_nonzero(bad):
         return column
     return Column(column.type, column.values, ~bad if column.valid is None else column.valid & ~bad)

@@ -108,7 +108,7 @@ class PartialCollector(msgspec.Struct):
 
 def merge(plan: SelectPlan, partials: Iterable[PartialResult]) -> PartialResult:
     """Merge partial results of any shards and nodes, in any order."""
-    parts = list(partials)
+    parts = [one for one in partials if one.states is not None or any(one.tables)]
     if len(parts) == 1:
         return parts[0]
     collected = PartialCollector(plan)

@@ -58,8 +58,10 @@ class JsonDocument:
         opening = '{"results":[' if self._statements == 0 else ","
         self._statements += 1
         self._series, self._held = False, b""
-        items = [f'{{"level":{json_string(level)},"text":{json_string(text)}}}' for level, text in messages]
-        message_list = f',"messages":[{",".join(items)}]' if items else ""
+        message_list = ""
+        if messages:
+            items = [f'{{"level":{json_string(level)},"text":{json_string(text)}}}' for level, text in messages]
+            message_list = f',"messages":[{",".join(items)}]'
         return f'{opening}{{"statement_id":{statement_id}{message_list}'.encode()
 
     def mark(self) -> None:
@@ -71,7 +73,7 @@ class JsonDocument:
 
     def part(self, part: AnswerPart) -> Iterator[bytes]:
         """Write more series, or more rows of the last one."""
-        if isinstance(part.series, InterleavedSeries) and not part.continues and not _has_long_series(part.series):
+        if type(part.series) is InterleavedSeries and not part.continues and not _has_long_series(part.series):
             yield self._take_series_end() + (b"," if self._series else b',"series":[')
             self._series, self._rows = True, _rows_of_last_series(part.series[-1])
             yield from self._hold_back_end(encode_interleaved(part.series, self._unit_ns))

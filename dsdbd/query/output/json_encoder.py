@@ -171,21 +171,17 @@ def series_head(name: str, tags: Mapping[str, str] | None, columns: Sequence[str
 def _block_heads(block: SeriesBlock) -> Callable[[int, int], list[bytes]]:
     """Function that returns the heads of some of a block's series."""
     groups = block.groups
-    places = {key: position for position, key in enumerate(block.dimensions)}
-    keys = sorted(places)
-    before = [f"{',' if key != keys[0] else ''}{json_string(key)}:" for key in keys]
-    end = f'"columns":[{",".join(map(json_string, block.columns))}],"values":['
+    end = f'"columns":[{",".join(json_strings_of_list(list(block.columns)))}],"values":['
 
     def heads(first: int, last: int) -> list[bytes]:
         chosen = block.group[first:last]
-        names = _quoted(groups.names, groups.name_codes[chosen])
-        if not keys:
-            return [f'{{"name":{name},{end}'.encode() for name in names]
-        tags = [_quoted(groups.texts[places[key]], groups.codes[places[key]][chosen]) for key in keys]
-        return [
-            f'{{"name":{name},"tags":{{{"".join(map("".join, zip(before, texts, strict=True)))}}},{end}'.encode()
-            for name, *texts in zip(names, *tags, strict=True)
-        ]
+        texts = [f'{{"name":{name},' for name in _quoted(groups.names, groups.name_codes[chosen])]
+        before, after = '"tags":{', ""
+        for key, place in sorted({key: place for place, key in enumerate(block.dimensions)}.items()):
+            start, values = f"{before}{json_string(key)}:", _quoted(groups.texts[place], groups.codes[place][chosen])
+            texts = [f"{text}{start}{value}" for text, value in zip(texts, values, strict=True)]
+            before, after = ",", "},"
+        return [f"{text}{after}{end}".encode() for text in texts]
 
     return heads
 

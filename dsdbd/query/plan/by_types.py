@@ -20,6 +20,7 @@ from msgspec.structs import replace
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import to_text
+from dsdbd.influxql.where import TimePart
 from dsdbd.limits import MAX_TYPE_COMBINATIONS
 from dsdbd.model.field_type import TYPES
 from dsdbd.query.functions import math_functions
@@ -43,14 +44,14 @@ class TypedPlans(NamedTuple):
     warning: str = ""
 
 
-def plan_by_types(select: ast.Select, schemas: Schemas, now_ns: int) -> TypedPlans:
-    """Plan a SELECT, with or without subqueries. Takes the same arguments and raises like ``plan_select``."""
+def plan_by_types(select: ast.Select, schemas: Schemas, now_ns: int, times: Sequence[TimePart] = ()) -> TypedPlans:
+    """Plan a SELECT, with or without subqueries, as ``plan_select`` does. ``times``: its ``time_parts``, if known."""
     if has_subqueries(select):
         resolved = resolve_select(select, schemas, now_ns)
         whole = build_plans(resolved)
     else:
         planner = Planner(schemas, now_ns)
-        whole = NestedPlan(planner.plan(select))
+        whole = NestedPlan(planner.plan(select, times))
         if not _ambiguous_names(planner.source_schema):
             return TypedPlans([whole])
         resolved = ResolvedSelect(select, planner, ())

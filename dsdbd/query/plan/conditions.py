@@ -18,6 +18,7 @@ NO_SERIES = AnyOf(())
 _NO_VALUE = MathCall("abs", [Lit("")])
 """An operand without a value in any row: every comparison with it is false."""
 _WITHOUT_ROW_VALUE = frozenset({ast.DurationLiteral, ast.TimeLiteral})
+_WITH_OPERANDS = frozenset({ast.BinaryExpr, ast.ParenExpr, ast.Call})
 _COMPARISONS = frozenset({"=", "!=", "<", "<=", ">", ">=", "=~", "!~"})
 _MIRRORED = {"<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
@@ -37,6 +38,8 @@ def split_row_condition(condition: ast.Expr | None, schema: MeasurementSchema) -
     """
     if condition is None:
         return RowCondition()
+    if (whole := _tag_predicate(condition, schema)) is not None:
+        return RowCondition(flattened(whole))
     predicates: list[TagPredicate] = []
     filters: list[Expr] = []
     for part in _conjuncts(condition):
@@ -121,33 +124,31 @@ def _is_tag(expr: ast.Expr, schema: MeasurementSchema) -> bool:
 
 def _tag_predicate(expr: ast.Expr, schema: MeasurementSchema) -> TagPredicate | None:
     """Predicate equal to ``expr``; None if it needs fields, or compares two tags."""
-    match expr:
-        case ast.BinaryExpr("AND" | "OR" as op, lhs, rhs):
+    if type(expr) is ast.BinaryExpr:
+        op, lhs, rhs = expr.op, expr.lhs, expr.rhs
+        if op in ("AND", "OR"):
             left, right = _tag_predicate(lhs, schema), _tag_predicate(rhs, schema)
             if left is None or right is None:
                 return None
             return AllOf((left, right)) if op == "AND" else AnyOf((left, right))
-        case ast.BinaryExpr(op, ast.VarRef() as ref, value) if op in _COMPARISONS and _is_tag(ref, schema):
-            return _tag_comparison(op, ref.name, value)
-        case ast.BinaryExpr(op, value, ast.VarRef() as ref) if op in _COMPARISONS and _is_tag(ref, schema):
-            return _tag_comparison(_MIRRORED.get(op, op), ref.name, value)
-        case ast.ParenExpr(inner):
-            return _tag_predicate(inner, schema)
-        case ast.BooleanLiteral(value):
-            return EVERY_SERIES if value else NO_SERIES
+        if op in _COMPARISONS and type(lhs) is ast.VarRef and _is_tag(lhs, schema):
+            return _tag_comparison(op, lhs.name, rhs)
+        if op in _COMPARISONS and type(rhs) is ast.VarRef and _is_tag(rhs, schema):
+            return _tag_comparison(_MIRRORED.get(op, op), rhs.name, lhs)
+    elif type(expr) is ast.ParenExpr:
+        return _tag_predicate(expr.expr, schema)
+    elif type(expr) is ast.BooleanLiteral:
+        return EVERY_SERIES if expr.value else NO_SERIES
     return None
 
 
 def _tag_comparison(op: str, key: str, value: ast.Expr) -> TagPredicate | None:
     """Tags support equality and regex with constants; every other comparison matches no series."""
-    match value:
-        case ast.StringLiteral(text) if op in ("=", "!="):
-            return TagEquals(key, text, op == "!=")
-        case ast.RegexLiteral(pattern) if op in ("=~", "!~", "=", "!="):
-            return TagMatches(key, pattern, op in ("!~", "!="))
-        case ast.VarRef():
-            return None
-    return NO_SERIES
+    if type(value) is ast.StringLiteral and op in ("=", "!="):
+        return TagEquals(key, value.value, op == "!=")
+    if type(value) is ast.RegexLiteral and op in ("=~", "!~", "=", "!="):
+        return TagMatches(key, value.pattern, op in ("!~", "!="))
+    return None if type(value) is ast.VarRef else NO_SERIES
 
 
 def constant(expr: ast.Expr) -> Lit | None:
@@ -219,7 +220,8 @@ def check_condition(condition: ast.Expr | None) -> None:
     while pending:
         expr = pending.pop()
         if type(expr) is ast.BinaryExpr:
-            pending += expr.rhs, expr.lhs
+            if type(expr.lhs) is not ast.VarRef or type(expr.rhs) in _WITH_OPERANDS:
+                pending += expr.rhs, expr.lhs
         elif type(expr) is ast.ParenExpr:
             pending.append(expr.expr)
         elif type(expr) is ast.Call:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from dsdbd.errors import RequestError
 from dsdbd.influxql import ast
 from dsdbd.influxql.format.expressions import column_name, to_text
-from dsdbd.influxql.where import TimeRange, split_by_time
+from dsdbd.influxql.where import TimePart, TimeRange, split_by_time
 from dsdbd.limits import MAX_QUERY_BUCKETS, MAX_STATEMENT_CACHE_BYTES
 from dsdbd.model.field_type import FieldType
 from dsdbd.model.memo import BoundedCache
@@ -50,6 +50,7 @@ OWN_TYPE = "own"
 _NUMBERS = (FieldType.FLOAT, FieldType.INTEGER)
 _BYTES_PER_ENCODED_BYTE = 10
 """An estimate of the memory of plans and syntax trees."""
+_NO_SCHEMA = MeasurementSchema({}, frozenset())
 _BITWISE = ("&", "|", "^")
 _CASTS = {"float": "float", "integer": "integer", "unsigned": "integer", "string": "string", "boolean": "boolean"}
 
@@ -69,6 +70,11 @@ def plan_select(select: ast.Select, schemas: Schemas, now_ns: int) -> SelectPlan
     return Planner(schemas, now_ns).plan(select)
 
 
+def time_parts(select: ast.Select, now_ns: int) -> tuple[TimePart, ...]:
+    """Return the time ranges of a statement, each with its condition on tags and fields. Raises RequestError."""
+    return split_by_time(select.condition, now_ns, ZoneInfo(select.timezone) if select.timezone else None)
+
+
 def _matches(source: ast.Measurement, names: Collection[str]) -> list[str]:
     if source.regex is None:
         return [source.name] if source.name in names else []
@@ -83,11 +89,12 @@ def _identity(schema: MeasurementSchema) -> tuple[int, ...]:
 class _SelectList(NamedTuple):
     """The part of a plan that depends on neither the condition nor the names of the measurements.
 
-    ``select`` keeps the objects alive whose IDs are in the cache key. ``group_by`` is simplified.
+    ``select`` keeps the objects alive whose IDs are in the cache key. ``with_offset`` is the simplified ``time()``
+    dimension if it has an offset, which can depend on the current time.
     """
 
     select: ast.Select
-    group_by: tuple[ast.Expr, ...]
+    with_offset: tuple[ast.Expr, ...]
     dimensions: list[str]
     fields: tuple[ast.Field, ...]
     listed_fields: tuple[ast.Field, ...]
@@ -125,7 +132,7 @@ class Planner:
         self._now_ns = now_ns
         self._subquery_schemas = subquery_schemas
         """Output of each subquery of the statement, in order."""
-        self.source_schema = MeasurementSchema({}, frozenset())
+        self.source_schema = _NO_SCHEMA
         """Union of the schemas of all measurements that the statement names."""
         self.own_types: Mapping[str, str] = {}
         """Types of the names that have another type in ``measurements`` than in ``source_schema``."""
@@ -145,19 +152,20 @@ class Planner:
         """The select list without wildcards and time, with the tags that ``top`` and ``bottom`` return."""
         self._listed_fields: tuple[ast.Field, ...] = ()
 
-    def plan(self, select: ast.Select) -> SelectPlan:
-        """Plan a statement without subqueries."""
-        refuse_unsupported(select)
+    def plan(self, select: ast.Select, times: Sequence[TimePart] = ()) -> SelectPlan:
+        """Plan a statement without subqueries. ``times``: its ``time_parts``, if the caller has them."""
+        if select.sort:
+            refuse_unsupported(select)
         self._resolve_measurements(select)
         key = _select_list_key(select, self.source_schema)
         cached = None if key is None else _select_lists.get(key)
         if cached is not None:
             check_condition(select.condition)
-            _, dimensions, self.dimensions, self.fields, self._listed_fields, plan = cached
-            interval_ns, offset_ns = group_by_time(dimensions, self._now_ns)
+            _, with_offset, self.dimensions, self.fields, self._listed_fields, plan = cached
+            if with_offset:
+                plan = replace(plan, offset_ns=group_by_time(with_offset, self._now_ns)[1])
             self._refs, self._calls = plan.refs, plan.calls
-            parts = self._time_ranges(select, interval_ns)
-            return _checked(self._with_sources(replace(plan, offset_ns=offset_ns), parts))
+            return _checked(self._with_sources(plan, self._time_ranges(select, plan.interval_ns, times)))
         simple = simplify_select(select)
         interval_and_offset = group_by_time(simple.dimensions, self._now_ns)
         check_select(simple, has_interval=interval_and_offset[0] > 0)
@@ -166,7 +174,8 @@ class Planner:
         # The seed of a sample is the current time.
         if key is not None and all(call.function != "sample" for call in plan.calls):
             bare, bare_plan = replace(select, sources=(), condition=None), replace(plan, sources=[], parts=[])
-            cached = _SelectList(bare, simple.dimensions, self.dimensions, self.fields, self._listed_fields, bare_plan)
+            offsets = tuple(one for one in simple.dimensions if type(one) is ast.Call and len(one.args) > 1)
+            cached = _SelectList(bare, offsets, self.dimensions, self.fields, self._listed_fields, bare_plan)
             _select_lists.put(key, cached, _BYTES_PER_ENCODED_BYTE * len(msgspec.msgpack.encode((key, cached))))
         return plan
 
@@ -176,6 +185,12 @@ class Planner:
         self._expand_names(select)
 
     def _resolve_measurements(self, select: ast.Select) -> None:
+        source = select.sources[0]
+        if len(select.sources) == 1 and type(source) is ast.Measurement and source.regex is None:
+            place = source.database or "", source.retention_policy or ""
+            if (schema := self._schemas.get(place, {}).get(source.name)) is not None:
+                self.measurements, self.source_schema = [(place, source.name, schema)], schema
+                return
         # Thousands of measurements usually have only a few distinct schemas.
         distinct: dict[tuple[int, ...], MeasurementSchema] = {}
         self.measurements = [
@@ -252,27 +267,26 @@ class Planner:
         plan = self._with_sources(plan, parts)
         return _checked(plan if outer is None else outer.apply_to(plan))
 
-    def _time_ranges(self, select: ast.Select, interval_ns: int) -> list[tuple[ast.Expr | None, int, int]]:
+    def _time_ranges(
+        self, select: ast.Select, interval_ns: int, known: Sequence[TimePart] = ()
+    ) -> list[tuple[ast.Expr | None, int, int]]:
         """Return each inclusive time range of the statement, after the condition that applies in it."""
-        zone = ZoneInfo(select.timezone) if select.timezone else None
-        return [
-            (condition, *self._bounds(times, interval_ns))
-            for condition, times in split_by_time(select.condition, self._now_ns, zone)
-        ]
+        parts = known or time_parts(select, self._now_ns)
+        return [(condition, *self._bounds(times, interval_ns)) for condition, times in parts]
 
     def _with_sources(self, plan: SelectPlan, parts: Sequence[tuple[ast.Expr | None, int, int]]) -> SelectPlan:
         """Add the time ranges and the measurements with their conditions to a plan."""
         read = self.measurements if self._reads_fields() else []
+        if len(parts) == 1:
+            condition, low, high = parts[0]
+            sources = _source_plans(read, condition, plan.dimensions, self.source_schema)
+            return replace(plan, min_ns=low, max_ns=high, sources=sources, parts=[])
         ranges = [
             PlanPart(low, high, _source_plans(read, condition, plan.dimensions, self.source_schema))
             for condition, low, high in parts
         ]
         return replace(
-            plan,
-            min_ns=ranges[0].min_ns,
-            max_ns=ranges[-1].max_ns,
-            sources=ranges[0].sources if len(ranges) == 1 else _common_sources(ranges),
-            parts=[] if len(ranges) == 1 else ranges,
+            plan, min_ns=ranges[0].min_ns, max_ns=ranges[-1].max_ns, sources=_common_sources(ranges), parts=ranges
         )
 
     def _bounds(self, times: TimeRange, interval_ns: int) -> tuple[int, int]:
@@ -299,9 +313,9 @@ class Planner:
 
     def _reads_fields(self) -> bool:
         """False when no name in the select list is a field: the answer is empty then."""
-        if self._calls:
-            return any(call.ref.type not in ("tag", "unknown") for call in self._calls)
-        return any(ref.type not in ("tag", "unknown") for ref in self._refs)
+        return not {"tag", "unknown"}.issuperset(
+            [call.ref.type for call in self._calls] or [ref.type for ref in self._refs]
+        )
 
     def output_names(self) -> tuple[str, ...]:
         """Names of the columns before duplicates are numbered."""
@@ -570,6 +584,8 @@ def refuse_unsupported(select: ast.Select) -> None:
 def _checked(plan: SelectPlan) -> SelectPlan:
     """Return the plan. Raises RequestError if its result has too many buckets; ``fill(none)`` omits the empty ones."""
     if not plan.interval_ns or not plan.bounded_below or not plan.calls or plan.fill == "none":
+        return plan
+    if (plan.max_ns - plan.min_ns) // plan.interval_ns + len(plan.parts) < MAX_QUERY_BUCKETS:
         return plan
     buckets = sum(max((high - low) // plan.interval_ns + 1, 0) for low, high in plan.ranges)
     if plan.limit and not any(call.transforms for call in plan.calls):

@@ -54,7 +54,7 @@ class SeriesBlock(msgspec.Struct, frozen=True):
     time_column: int | None = 0
 
     def __len__(self) -> int:
-        return len(self.data[0])
+        return len(self.data[0].values)
 
     def __iter__(self) -> Iterator[SeriesRows]:
         lengths = run_lengths(self.starts, len(self))
@@ -107,7 +107,7 @@ class InterleavedSeries(Sequence[SeriesBlock]):
 
 def in_any_order(series: Iterable[SeriesRows | SeriesBlock]) -> Iterable[SeriesRows | SeriesBlock]:
     """Return the same series in as few blocks as possible, for a caller that does not need their order."""
-    return series.blocks.values() if isinstance(series, InterleavedSeries) else series
+    return series.blocks.values() if type(series) is InterleavedSeries else series
 
 
 def iterate_series(series: Iterable[SeriesRows | SeriesBlock]) -> Iterator[SeriesRows]:

@@ -154,11 +154,7 @@ class CrashedCoordinators:
 
     def may_miss_writes(self, shard_id: int) -> bool:
         """Whether this node's replica may still miss writes of a crashed coordinator. Any thread may call it."""
-        return any(one.waits_for(shard_id) is not None for one in tuple(self._checks))
-
-    def is_checking(self) -> bool:
-        """Whether any replica may still miss writes of a crashed coordinator."""
-        return bool(self._checks)
+        return bool(self._checks) and any(one.waits_for(shard_id) is not None for one in tuple(self._checks))
 
     async def wait_for(self, places: Iterable[ShardPlace]) -> None:
         """Wait, for a bounded time, until this node has pulled the unfinished writes of crashed coordinators."""

@@ -23,45 +23,50 @@ _NONE: Int64s = np.empty(0, dtype=np.int64)
 
 def select_rows(table: SeriesTable, predicate: TagPredicate, count: int, within: Int64s | None = None) -> Int64s | None:
     """Matching rows among the first ``count`` of a table, ascending; None for all. ``within``: only these rows."""
-    match predicate:
-        case TagEquals(key, value, negated):
-            place = table.places.get(key)
-            if place is None or not value:
-                return within if ((value == "") == (place is None)) != negated else _NONE
-            return _with_code(table, place, table.dictionaries[place].code(value), negated, count, within)
-        case TagMatches(key, pattern, negated):
-            place = table.places.get(key)
-            texts = literal_alternatives(pattern) if len(pattern) <= _MAX_LITERAL_CHARS else None
-            if texts is not None:
-                parts = tuple([TagEquals(key, text, negated) for text in texts])
-                equal = parts[0] if len(parts) == 1 else AllOf(parts) if negated else AnyOf(parts)
-                return select_rows(table, equal, count, within)
-            if place is None:
-                return within if (re2.search(pattern, "") is not None) != negated else _NONE
-            return _with_codes(table, place, table.dictionaries[place].matching(pattern) != negated, count, within)
-        case AllOf(parts):
-            for part in sorted(parts, key=lambda part: _order(table, part)):
-                within = select_rows(table, part, count, within)
-                if within is not None and not len(within):
-                    break
-            return within
-        case AnyOf(parts):
-            return _any_of(table, parts, count, within)
+    if isinstance(predicate, TagEquals):
+        return _equal(table, predicate.key, predicate.value, predicate.negated, count, within)
+    if isinstance(predicate, TagMatches):
+        return _matching(table, predicate, count, within)
+    if isinstance(predicate, AnyOf):
+        return _any_of(table, predicate.parts, count, within)
+    for part in sorted(predicate.parts, key=lambda part: _order(table, part)):
+        within = select_rows(table, part, count, within)
+        if within is not None and not len(within):
+            break
+    return within
+
+
+def _equal(table: SeriesTable, key: str, value: str, negated: bool, count: int, within: Int64s | None) -> Int64s | None:
+    place = table.places.get(key)
+    if place is None or not value:
+        return within if ((value == "") == (place is None)) != negated else _NONE
+    return _with_code(table, place, table.dictionaries[place].code(value), negated, count, within)
+
+
+def _matching(table: SeriesTable, predicate: TagMatches, count: int, within: Int64s | None) -> Int64s | None:
+    key, pattern, negated = predicate.key, predicate.pattern, predicate.negated
+    texts = literal_alternatives(pattern) if len(pattern) <= _MAX_LITERAL_CHARS else None
+    if texts is not None:
+        if len(texts) == 1:
+            return _equal(table, key, texts[0], negated, count, within)
+        parts = tuple([TagEquals(key, text, negated) for text in texts])
+        return select_rows(table, AllOf(parts) if negated else AnyOf(parts), count, within)
+    place = table.places.get(key)
+    if place is None:
+        return within if (re2.search(pattern, "") is not None) != negated else _NONE
+    return _with_codes(table, place, table.dictionaries[place].matching(pattern) != negated, count, within)
 
 
 def _order(table: SeriesTable, predicate: TagPredicate) -> int:
     """Sort key of the parts of AND: equality of the tag with the most values first, it leaves the fewest series."""
-    match predicate:
-        case TagEquals(key, value, negated):
-            place = table.places.get(key)
-            if place is None or not value:
-                return -(1 << 40)  # decided without comparing any series
-            return 1 if negated else -len(table.dictionaries[place])
-        case TagMatches():
-            return 2
-        case AllOf(parts):
-            return min((_order(table, part) for part in parts), default=0)
-    return 3
+    if isinstance(predicate, TagEquals):
+        place = table.places.get(predicate.key)
+        if place is None or not predicate.value:
+            return -(1 << 40)  # decided without comparing any series
+        return 1 if predicate.negated else -len(table.dictionaries[place])
+    if isinstance(predicate, AllOf):
+        return min((_order(table, part) for part in predicate.parts), default=0)
+    return 2 if isinstance(predicate, TagMatches) else 3
 
 
 def _any_of(table: SeriesTable, parts: Iterable[TagPredicate], count: int, within: Int64s | None) -> Int64s | None:
@@ -78,7 +83,12 @@ def _any_of(table: SeriesTable, parts: Iterable[TagPredicate], count: int, withi
         found.append(rows)
     for place, codes in wanted.items():
         codes.discard(-1)
-        if len(codes) > _MANY or (len(codes) > 1 and count <= _FEW_ROWS):
+        if len(codes) > 1 and count <= _FEW_ROWS and within is None:
+            column = table.codes[place].view()[:count]
+            marked = np.zeros(len(table.dictionaries[place]), dtype=np.bool_)
+            marked[list(codes)] = True
+            found.append(marked[column].nonzero()[0])
+        elif len(codes) > _MANY:
             marked_codes: Bools = np.zeros(max(codes) + 1, dtype=np.bool_)
             marked_codes[list(codes)] = True
             rows = _with_codes(table, place, marked_codes, count, within)

@@ -155,9 +155,9 @@ def test_reads_wait_for_recently_written_shards_only(tmp_path: Path) -> None:
     owners = Owners({2: [8, 7], 3: [8]})
 
     async def act(node: LocalNode, gone: CrashedCoordinators) -> None:
-        assert not gone.may_miss_writes(7) and not gone.is_checking()
+        assert not gone.may_miss_writes(7) and not gone._checks
         gone._on_lost(4, 1.4)
-        assert gone.is_checking()
+        assert gone._checks
         assert gone.may_miss_writes(7) and gone.may_miss_writes(9), "nobody knows yet which"
         await gone.wait_for(places(node, 9, 10))
         assert gone.may_miss_writes(7) and gone.may_miss_writes(8) and not gone.may_miss_writes(9)
@@ -167,7 +167,7 @@ def test_reads_wait_for_recently_written_shards_only(tmp_path: Path) -> None:
         owners.go.set()
         await read
         assert not gone.may_miss_writes(7) and not gone.may_miss_writes(8)
-        while gone.is_checking():
+        while gone._checks:
             await asyncio.sleep(0)
 
     with_gone(tmp_path, owners, act)

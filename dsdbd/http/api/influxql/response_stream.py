@@ -94,7 +94,7 @@ class ResponseStream(Generic[_Response]):
         self._pretty = self._content_type == JSON and form.get("pretty") == "true"
         self._epoch = form.get("epoch") or None
         self._escaped = self._content_type == CSV and escapes_formulas(form)
-        self._csv = CsvWriter(self._epoch, escape_formulas=self._escaped)
+        self._csv = CsvWriter(self._epoch, escape_formulas=self._escaped) if self._content_type == CSV else None
         self._warning = ""
         if problem := epoch_problem(form):
             self._warning = self._body.headers[WARNING_HEADER] = header_text(f"{problem}: using nanoseconds")
@@ -127,7 +127,7 @@ class ResponseStream(Generic[_Response]):
                 if isinstance(event, ResultBegin):
                     statement_id, partial = event.statement_id, event.partial
                     self._add_headers(event)
-                    await self._body.add(_indented(indenter, document.begin(statement_id, event.messages)))
+                    self._body.hold(_indented(indenter, document.begin(statement_id, event.messages)))
                     mark = self._mark(document, indenter)
                 elif isinstance(event, AnswerPart):
                     await self._add_part(_all_indented(indenter, document.part(event)), event.series)
@@ -264,8 +264,8 @@ class ResponseStream(Generic[_Response]):
             await self._body.write(block)
 
     def _encode(self, results: Iterable[StatementResult]) -> Iterator[bytes]:
-        if self._content_type == CSV:
-            return _flatten(self._csv.series(result.statement_id, result.series) for result in results)
+        if (csv := self._csv) is not None:
+            return _flatten(csv.series(result.statement_id, result.series) for result in results)
         if self._content_type == MSGPACK:
             return encode_results_msgpack(results, epoch=self._epoch)
         return encode_results_json(results, pretty=self._pretty, epoch=self._epoch)

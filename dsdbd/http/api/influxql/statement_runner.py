@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import AsyncGenerator
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 from dsdbd.coordinator.metadata_propagation import propagate_metadata
@@ -16,7 +15,7 @@ from dsdbd.query import AnswerPart, QueryCancelled
 from dsdbd.text.typed_text import visible_in_json
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import AsyncGenerator, Callable
 
     from dsdbd.cluster.metadata_catch_up import MetadataCatchUp
     from dsdbd.coordinator.reads.cancellation import Cancellation
@@ -72,16 +71,19 @@ class StatementRunner:
                 series = await self.execute(statement, context)
                 deprecated = needs_post(statement, context) if method == "GET" else None
                 warning = options.message()
-                texts = [warning, "" if deprecated is None else _deprecation(deprecated)]
+                messages: tuple[tuple[str, str], ...] = (("warning", warning),) if warning else ()
+                if deprecated is not None:
+                    messages += (("warning", _deprecation(deprecated)),)
                 begun = options.answer_begun = True
-                messages = tuple(("warning", text) for text in texts if text)
                 yield ResultBegin(number, messages, _chunking(statement), bool(options.missing), warning)
-                if isinstance(series, AsyncGenerator):
-                    async with contextlib.aclosing(series):
+                if isinstance(series, Iterator):
+                    yield AnswerPart(await _collect(series, self._services.reader, context.cancelled))
+                else:
+                    try:
                         async for part in series:
                             yield part
-                else:
-                    yield AnswerPart(await _collect(series, self._services.reader, context.cancelled))
+                    finally:
+                        await series.aclose()
             except DSDBError as error:
                 if len(statements) == 1 and error.http_status >= 500:
                     # As the status of the whole response, load balancers and clients notice the failure, too.
