@@ -137,6 +137,8 @@ def _registered(state: MetaState, uuid: str) -> bool:
 
 def removed_reason(state: MetaState, uuid: str) -> str:
     """The error text for a node that was removed from the cluster with all roles; empty for any other."""
+    if uuid not in [tombstone.uuid for tombstone in state.tombstones]:
+        return ""
     found = refusal(state, JoinRequest(PROTOCOL, uuid, "", "", "", ""))
     return found.message if isinstance(found, NodeRemoved) else ""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import NamedTuple
 
 _HEAD_END = b"\r\n\r\n"
@@ -28,6 +29,12 @@ class Answer(NamedTuple):
     keeps_open: bool
 
 
+NO_CONTENT = b"HTTP/1.1 204 No Content\r\n\r\n"
+_NO_CONTENT_ANSWER = Answer(204, "", b"", keeps_open=True)
+_USUAL_HEAD = re.compile(rb"HTTP/1\.1 200 OK\r\nContent-Type: ([a-z/]+)\r\nContent-Length: ([0-9]{1,12})\r\n\r\n")
+"""Nodes respond to most requests with ``NO_CONTENT``, or with this head."""
+
+
 class AnswerReader:
     """Reads one answer; ``feed`` gives it when it is complete."""
 
@@ -47,6 +54,11 @@ class AnswerReader:
         """Take the next bytes; None while more must come. Raises BrokenAnswer, TooLongAnswer."""
         if self._head is None:
             data = self._rest + data
+            if data == NO_CONTENT:
+                return _NO_CONTENT_ANSWER
+            usual = _USUAL_HEAD.match(data)
+            if usual is not None and int(usual[2]) == len(data) - usual.end() <= self._max_bytes:
+                return Answer(200, usual[1].decode(), data[usual.end() :], keeps_open=True)
             end = data.find(_HEAD_END)
             if end < 0:
                 if len(data) > _MAX_HEAD_BYTES:

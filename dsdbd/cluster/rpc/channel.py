@@ -59,7 +59,10 @@ _PREFIXES = (
 
 def lane_of(path_qs: str) -> Lane:
     """The lane of a request whose caller names none."""
-    return next((lane for prefix, lane in _PREFIXES if path_qs.startswith(prefix)), Lane.CONTROL)
+    for prefix, lane in _PREFIXES:
+        if path_qs.startswith(prefix):
+            return lane
+    return Lane.CONTROL
 
 
 class PeerUnreachable(ShardUnavailable):

@@ -6,6 +6,7 @@ The figures are the kernel's (``tcp_info``), so that a busy program on either si
 from __future__ import annotations
 
 from collections import deque
+from operator import itemgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
@@ -33,6 +34,7 @@ busy program answers. A new connection is acknowledged at once."""
 _USUAL_DOUBLES_S = 3600.0
 """The usual round-trip time rises so fast, because networks are rebuilt, and falls at once."""
 _LEAST_USUAL_S = 1e-5
+_RESENT = itemgetter(1)
 
 
 class LinkReading(NamedTuple):
@@ -117,7 +119,8 @@ class LinkQuality:
 
     def problem(self) -> str:
         """What is wrong with the link; empty where nothing is."""
-        for age_s, least in ((WINDOW_S, LEAST_RESENT), (SOON_S, LEAST_RESENT_SOON)):
+        has_losses = any(map(_RESENT, self._lost))
+        for age_s, least in ((WINDOW_S, LEAST_RESENT), (SOON_S, LEAST_RESENT_SOON)) if has_losses else ():
             resent, sent = self._lost_within(age_s)
             if resent >= least and resent >= RESENT_SHARE * sent:
                 return f"packets are lost on the way: {resent} of the last {sent} had to be sent again"

@@ -8,8 +8,10 @@ rewritten with equal values, metadata commands carry a request id, joins carry t
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import hmac
+import re
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
@@ -24,12 +26,19 @@ HEADERS = (CLUSTER_HEADER, SENDER_HEADER, SIGNATURE_HEADER, DIGEST_HEADER)
 _NAMES = {name.lower(): name for name in HEADERS}
 _MAX_LENGTH_DIGITS = 12
 _HEAD_END = b"\r\n\r\n"
+_USUAL_HEAD = re.compile(
+    rb"([A-Z]+) ([!-~]+) HTTP/1\.1\r\nHost: [!-~]+\r\n"
+    + "".join(rf"{name}: ([!-~]*)\r\n" for name in HEADERS).encode()
+    + rb"Content-Length: ([0-9]{1,12})\r\n\r\n"
+)
+"""The head that ``PeerClient.call`` sends."""
 
 
 class SignedHead(NamedTuple):
     """The head of a request that may be signed.
 
-    ``headers``: those of ``HEADERS`` by these names, and all others in lower case. ``body_bytes``: length of the body.
+    ``headers``: those of ``HEADERS`` by these names, and all others in lower case, except that Host and Content-Length
+    may be omitted. ``body_bytes``: length of the body.
     ``size_bytes``: of the head.
     """
 
@@ -42,6 +51,13 @@ class SignedHead(NamedTuple):
 
 def read_head(data: bytes) -> SignedHead | None:
     """The head at the begin of some bytes; None where it is not complete or its body has no plain length. Pure."""
+    if (usual := _USUAL_HEAD.match(data)) is not None:
+        method, path_qs, *values, length = b"\n".join(usual.groups()).decode().split("\n")
+        return SignedHead(method, path_qs, dict(zip(HEADERS, values, strict=True)), int(length), usual.end())
+    return _read_any_head(data)
+
+
+def _read_any_head(data: bytes) -> SignedHead | None:
     end = data.find(_HEAD_END)
     if end < 0:
         return None
@@ -70,7 +86,14 @@ def sign(
 ) -> str:
     """Hex signature of one request; ``path_qs`` is the raw path with its query string, ``digest`` that of the body."""
     text = "\n".join(("dsdb-node-1", method, path_qs, cluster_id, sender, digest or digest_of(body)))
-    return hmac.new(secret, text.encode(errors="replace"), hashlib.sha256).hexdigest()
+    keyed = _keyed(secret).copy()
+    keyed.update(text.encode(errors="replace"))
+    return keyed.hexdigest()
+
+
+@functools.lru_cache(maxsize=4)
+def _keyed(secret: bytes) -> hmac.HMAC:
+    return hmac.new(secret, digestmod=hashlib.sha256)
 
 
 def signed_headers(

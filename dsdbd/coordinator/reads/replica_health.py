@@ -156,14 +156,18 @@ def fewest_owners(shards: Sequence[tuple[int, Sequence[int]]]) -> list[int]:
     Its ID breaks ties, which spreads the reads of different shard groups.
     """
     chosen = [0] * len(shards)
-    left = sorted(range(len(shards)), key=lambda at: len(shards[at][1]))
+    left = sorted([(len(candidates), at, shard_id, candidates) for at, (shard_id, candidates) in enumerate(shards)])
     while left:
-        shard_id, candidates = shards[left[0]]
-        covered = [sum([owner in shards[at][1] for at in left]) for owner in candidates]
-        best = [owner for owner, count in zip(candidates, covered, strict=True) if count == max(covered)]
-        owner = best[shard_id % len(best)]
-        for at in left:
-            if owner in shards[at][1]:
-                chosen[at] = owner
-        left = [at for at in left if owner not in shards[at][1]]
+        _, _, shard_id, best = left[0]
+        if len(best) > 1:
+            offered = [owner for *_, candidates in left for owner in candidates]
+            most = max(map(offered.count, best))
+            best = [owner for owner in best if offered.count(owner) == most]
+        owner, others = best[shard_id % len(best)], []
+        for one in left:
+            if owner in one[3]:
+                chosen[one[1]] = owner
+            else:
+                others.append(one)
+        left = others
     return chosen

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 FORWARDED = ("Forwarded", "Via", "X-Forwarded-For", "X-Real-IP")
 """Headers that proxies add to the requests which they forward."""
+_FORWARDED_LOWER = frozenset(name.lower() for name in FORWARDED)
 _MAX_ADDRESSES = 1_000
 
 
@@ -66,13 +67,11 @@ class NodeSignatures:
         peer = transport.get_extra_info("peername")
         return signing.DIGEST_HEADER not in head.headers and bool(peer) and self._may_be_older(peer[0])
 
-    def proves_node(self, head: signing.SignedHead, transport: Any) -> bool:
-        """Whether the head of a request proves that a node sends it, also where it has a body."""
+    def proves_node(self, head: signing.SignedHead, *, is_loopback: bool) -> bool:
+        """Whether the head of a request proves that a node sends it. ``is_loopback``: both ends of its connection."""
         if signing.DIGEST_HEADER not in head.headers:
             return False
-        if not self._node.peers.security.secret and (
-            not is_between_loopback(transport) or any(name.lower() in head.headers for name in FORWARDED)
-        ):
+        if not self._node.peers.security.secret and (not is_loopback or not _FORWARDED_LOWER.isdisjoint(head.headers)):
             return False
         return self._has_signature(head)
 

@@ -14,6 +14,7 @@ import structlog
 
 from dsdbd import limits
 from dsdbd.cluster.rpc import signing
+from dsdbd.cluster.rpc.answer_reader import NO_CONTENT
 from dsdbd.cluster.rpc.client import KEPT_ALIVE, TAG_ALIVE, TAG_ANSWER, TAG_ERROR
 from dsdbd.errors import TOO_LARGE, BodyTooLarge, DSDBError
 from dsdbd.http.auth.node_signature import is_between_loopback
@@ -29,7 +30,6 @@ if TYPE_CHECKING:
     from dsdbd.http.auth.node_signature import NodeSignatures
 
 log = structlog.get_logger("http")
-_NO_CONTENT = b"HTTP/1.1 204 No Content\r\n\r\n"
 _KEPT_ALIVE_HEAD = f"HTTP/1.1 200 OK\r\nContent-Type: {KEPT_ALIVE}\r\nTransfer-Encoding: chunked\r\n\r\n".encode()
 _MAX_EARLY_BYTES = 64 << 10
 """Nodes wait for an answer before they send the next request."""
@@ -95,11 +95,12 @@ class NodeConnection(asyncio.Protocol):
         self._began_s = 0.0
         self._task: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._is_kept_alive = False
+        self._is_kept_alive = self._is_loopback = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Wait for the first request."""
         self._transport = cast("asyncio.Transport", transport)
+        self._is_loopback = is_between_loopback(transport)
         self._shared.open.add(self)
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -138,7 +139,11 @@ class NodeConnection(asyncio.Protocol):
         assert self._transport is not None, "data come from it"
         head = signing.read_head(data)
         found = None if head is None else self._shared.route_of(head)
-        if head is None or found is None or not self._shared.signatures.proves_node(head, self._transport):
+        if (
+            head is None
+            or found is None
+            or not self._shared.signatures.proves_node(head, is_loopback=self._is_loopback)
+        ):
             self._shared.open.discard(self)
             ordinary = self._make_ordinary()
             self._transport.set_protocol(ordinary)
@@ -201,7 +206,7 @@ class NodeConnection(asyncio.Protocol):
         try:
             body = self._body.take()
             if signing.digest_of(body) != self._digest:
-                raise self._shared.signatures.refusal(is_local=is_between_loopback(self._transport))
+                raise self._shared.signatures.refusal(is_local=self._is_loopback)
             assert self._answer is not None, "a request that is not refused has an answer"
             content = await self._answer(body)
         except DSDBError as error:
@@ -214,7 +219,7 @@ class NodeConnection(asyncio.Protocol):
 
 def _response(status: int, body: bytes) -> bytes:
     if status == 204:
-        return _NO_CONTENT
+        return NO_CONTENT
     reason = "OK" if status == 200 else "Error"
     return f"HTTP/1.1 {status} {reason}\r\nContent-Type: {JSON}\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body
 

@@ -233,7 +233,10 @@ def unknown_fields(chosen: RetentionPolicy, fields: FieldsAsked) -> FieldsAsked:
 
 def data_node(state: MetaState, node_id: int) -> DataNode | None:
     """The data node of that id, or None."""
-    return next((node for node in state.data_nodes if node.id == node_id), None)
+    for node in state.data_nodes:
+        if node.id == node_id:
+            return node
+    return None
 
 
 def paused_nodes(state: MetaState, now_ns: int) -> Iterator[Node]:

@@ -222,7 +222,8 @@ class HintedHandoff:
         if target is not None and not target.queue.empty:
             return True
         # Copied in one step: the event loop may add to it meanwhile.
-        return any(shard_id in (None, key.shard_id) for key in tuple(self._lost_hints.get(owner, ())))
+        lost = tuple(self._lost_hints.get(owner, ()))
+        return bool(lost) and any(shard_id in (None, key.shard_id) for key in lost)
 
     def _checks(self) -> list[Check]:
         """Report queued hints and shards that need repair. Both are expected for a node that is paused."""

@@ -220,9 +220,11 @@ class RepairSchedule:
         others = self._others.get(shard)
         if others is None:
             return self._begun  # created a moment ago
-        states = [self._states.get((shard, node)) for node in others]
-        complete = sum(state.complete for state in states if state is not None)
-        return complete >= peers_for_majority((0, *others))
+        missing = peers_for_majority((0, *others))
+        for node in others:
+            if (state := self._states.get((shard, node))) is not None:
+                missing -= state.complete
+        return missing <= 0
 
     def all_clean(self) -> bool:
         """Whether the replicas of all shards of this node are clean."""
