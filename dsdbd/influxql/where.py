@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 import re
 from datetime import tzinfo
 from typing import Final, NamedTuple
@@ -311,7 +310,7 @@ def _time_range(op: str, time_ns: int) -> TimeRange:
 
 def _text_value(text: str, zone: tzinfo | None) -> int:
     try:
-        time_ns = _parsed_time(text, zone)
+        time_ns = parse_time(text, zone)
     except ValueError as error:
         raise RequestError(f"{error} '{text}': {_TIME_FORMS}") from None
     _check_bounds(time_ns)
@@ -361,12 +360,6 @@ def _advice(value: Expr) -> str:
 def _unit_of(digits: str) -> str:
     """The unit in which a number is a time of our century."""
     return {10: "s", 13: "ms", 16: "u"}.get(len(digits), "ns")
-
-
-@functools.lru_cache(maxsize=256)
-def _parsed_time(text: str, zone: tzinfo | None) -> int:
-    """Cached ``parse_time``: a statement is split once to locate its shards and once to plan it."""
-    return parse_time(text, zone)
 
 
 def _check_bounds(time_ns: int) -> None:

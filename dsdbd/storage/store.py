@@ -422,8 +422,7 @@ class Store:
 
     def shard(self, shard_id: int) -> Shard | None:
         """The shard with this id, if the node has any of its points."""
-        with self._lock:
-            return self._shards.get(shard_id)
+        return self._shards.get(shard_id)
 
     def make_replica(self, key: ShardKey, start_ns: int, end_ns: int) -> Replica:
         """A shard, which is created when it does not exist, as a replica; the times are those of its shard group."""

@@ -146,3 +146,13 @@ def test_days_of_a_subquery_are_those_of_the_statement() -> None:
     assert rows(f"SELECT sum(n) FROM (SELECT count(litres) AS n FROM meter) {within} {zone}") == direct
     nested = f"SELECT sum(n) FROM (SELECT count(litres) AS n FROM meter GROUP BY time(1d)) {within} {zone}"
     assert rows(nested) == direct
+
+
+def test_the_first_difference_after_a_long_day_does_not_depend_on_the_start_of_the_range() -> None:
+    nodes = [[MemoryShard([Row("m", (), (1_603_490_400 + hour * HOUR_S) * S, (("v", 1),)) for hour in range(73)])]]
+    statement = (
+        "SELECT difference(count(v)) FROM m WHERE time >= '2020-10-{}' AND time < '2020-10-27' "
+        "GROUP BY time(1d) tz('Europe/Berlin')"
+    )
+    later, earlier = (rows(statement.format(day), nodes, 1_700_000_000) for day in (26, 25))
+    assert later == earlier[1:] == [["2020-10-26T00:00:00+01:00", 24 - 25]]

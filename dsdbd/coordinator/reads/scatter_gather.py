@@ -187,7 +187,9 @@ class ScatterGather:
         cancelled: Cancellation,
     ) -> Answers:
         chosen = self._choose_untried(places, failures, cancelled)
-        answer = (self._ask_or_next_owner(owner, part, found, failures, cancelled) for owner, found in chosen.items())
+        # The other nodes get their requests before this node starts to read its own shards.
+        owners = sorted(chosen, key=lambda owner: owner == self._node.data_id)
+        answer = [self._ask_or_next_owner(owner, part, chosen[owner], failures, cancelled) for owner in owners]
         results = await cancelled.guard(asyncio.gather(*answer, return_exceptions=True))
         answers: Answers = []
         for result in results:
@@ -206,7 +208,7 @@ class ScatterGather:
     ) -> Answers:
         """The answer of one owner, or those of the next ones when it fails."""
         try:
-            is_behind = any((owner, place.shard.id) in failures.behind for place in places)
+            is_behind = bool(failures.behind) and any((owner, place.shard.id) in failures.behind for place in places)
             answer = self._ask(owner, part, places, cancelled, is_behind=is_behind)
             return [await cancelled.observed(owner, part.request.kind, places, answer)]
         except Unavailable as error:
@@ -239,6 +241,9 @@ class ScatterGather:
         """Return the shards to read from each owner, using as few as possible of the owners that have not failed."""
         candidates: list[tuple[ShardPlace, Sequence[int]]] = []
         for place in places:
+            if not failures.reasons and place.shard.owners:
+                candidates.append((place, self._health.preferred_owners(place, place.shard.owners)))
+                continue
             failed = failures.tried.get(place.shard.id, ())
             owners = [owner for owner in place.shard.owners if owner not in failed]
             if owners:

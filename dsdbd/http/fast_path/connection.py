@@ -102,14 +102,9 @@ class FastPath:
         self._renew_headers()
         return self._headers % (encoded_id, encoded_id)
 
-    def encode(self, response: web.Response, request_id: str) -> bytes:
-        """Return the bytes of an error response."""
-        body = cast("bytes", response.body)
-        headers = "".join(f"{name}: {value}\r\n" for name, value in response.headers.items())
-        start = f"HTTP/1.1 {response.status} {response.reason}\r\n{headers}".encode()
-        if b"\r\nContent-Length:" not in start:
-            start += b"Content-Length: %d\r\n" % len(body)
-        return b"".join((start, self.common_headers(request_id), body))
+    def closing_headers(self, request_id: str) -> bytes:
+        """Return ``common_headers`` for the last response of a connection."""
+        return b"Connection: close\r\n" + self.common_headers(request_id)
 
     def _renew_headers(self) -> None:
         """Format the headers that all responses of one second share."""
@@ -141,6 +136,16 @@ def _common_headers(now_s: int) -> bytes:
         f"X-Influxdb-Version: {INFLUXDB_VERSION}\r\nX-DSDB-Version: {VERSION}\r\n"
         f"Date: {formatdate(now_s, usegmt=True)}\r\nServer: {SERVER_SOFTWARE}\r\n\r\n"
     ).encode()
+
+
+def _encode(response: web.Response, common_headers: bytes) -> bytes:
+    """Return the bytes of an error response."""
+    body = cast("bytes", response.body)
+    headers = "".join(f"{name}: {value}\r\n" for name, value in response.headers.items())
+    start = f"HTTP/1.1 {response.status} {response.reason}\r\n{headers}".encode()
+    if b"\r\nContent-Length:" not in start:
+        start += b"Content-Length: %d\r\n" % len(body)
+    return b"".join((start, common_headers, body))
 
 
 def _request_id(headers: RequestHeaders) -> str:
@@ -326,8 +331,9 @@ class FastPathConnection(asyncio.Protocol):
         self._take_over()
         self.busy, self._pipelined = True, data[size:]
         address = "" if self._address == NO_ADDRESS else self._address
+        common_headers = self._path.common_headers if head.headers.keeps_open else self._path.closing_headers
         self._query = QueryClient(
-            self._transport, self._path.common_headers, head, address, query.user or "", _request_id(head.headers)
+            self._transport, common_headers, head, address, query.user or "", _request_id(head.headers)
         )
         self._task = asyncio.get_running_loop().create_task(self._run_query(self._query, head, query))
         return True
@@ -346,12 +352,14 @@ class FastPathConnection(asyncio.Protocol):
                 client.abort()
             else:
                 told = error if isinstance(error, DSDBError) else DSDBError(INTERNAL_ERROR)
-                response = path.encode(formatted_error(told, client.content_type, is_query=True), client.request_id)
+                response = _encode(formatted_error(told, client.content_type, is_query=True), client.common_headers())
                 status, client.size_bytes = _outcome_of(response)
         finally:
             path.stats.values["reqActive"] -= 1
             self._task = self._query = None
         self._finish(response)
+        if not head.headers.keeps_open:
+            self.close()
         self._record(head, "/query", client.user or "-", status, client.size_bytes, client.request_id)
 
     # --- writes
@@ -413,7 +421,7 @@ class FastPathConnection(asyncio.Protocol):
         if error is None:
             response, status, size_bytes = path.no_content(request_id), 204, 0
         else:
-            response = path.encode(formatted_error(client_error(error)), request_id)
+            response = _encode(formatted_error(client_error(error)), path.common_headers(request_id))
             status, size_bytes = _outcome_of(response)
         self._body.release()
         self._head = None

@@ -75,10 +75,14 @@ class QueryClient:
         """Reset the connection."""
         self._transport.abort()
 
+    def common_headers(self) -> bytes:
+        """Return the end of the response head."""
+        return self._common_headers(self.request_id)
+
     def _head(self, content_type: str, headers: Mapping[str, str], framing: str) -> bytes:
         lines = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
         start = f"HTTP/1.1 200 OK\r\nContent-Type: {content_type}\r\n{lines}{framing}\r\n"
-        return start.encode() + self._common_headers(self.request_id)
+        return start.encode() + self.common_headers()
 
     def _write_chunk(self, data: bytes) -> None:
         if data:  # An empty chunk would end the response.

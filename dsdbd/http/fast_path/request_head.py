@@ -81,6 +81,7 @@ class RequestHeaders(NamedTuple):
     """Whether the body is a URL-encoded form."""
     response_type: str
     accepts_gzip: bool
+    keeps_open: bool
 
 
 class QueryHead(NamedTuple):
@@ -180,7 +181,9 @@ def _parse(head: bytes) -> RequestHead | None:
     first, _, lines = head.partition(b"\r\n")
     headers = _parse_headers(lines)
     line = None if headers is None else _parse_line(first)
-    if headers is None or line is None or headers.size_bytes < 0 or headers.response_type != JSON:
+    if headers is None or line is None:
+        return None
+    if headers.size_bytes < 0 or headers.response_type != JSON or not headers.keeps_open:
         return None
     return RequestHead(line, headers) if headers.has_samples == (line.path == REMOTE_WRITE) else None
 
@@ -218,11 +221,9 @@ def _parse_headers(lines: bytes) -> RequestHeaders | None:
     length, encoding = headers.get(b"content-length"), headers.get(b"content-encoding", "identity").lower()
     if length is not None and not (length.isdigit() and len(length) < 12):
         return None
+    connection = headers.get(b"connection", "keep-alive").lower()
     has_samples = (encoding, headers.get(b"content-type")) == ("snappy", "application/x-protobuf")
-    if (
-        not (has_samples or encoding in ("identity", "gzip", ""))
-        or headers.get(b"connection", "keep-alive").lower() != "keep-alive"
-    ):
+    if not (has_samples or encoding in ("identity", "gzip", "")) or connection not in ("keep-alive", "close"):
         return None
     return RequestHeaders(
         size_bytes=-1 if length is None else int(length),
@@ -235,4 +236,5 @@ def _parse_headers(lines: bytes) -> RequestHeaders | None:
         has_form=headers.get(b"content-type", "").lower() in _FORM_TYPES,
         response_type=content_type_for(headers.get(b"accept", "")),
         accepts_gzip="gzip" in headers.get(b"accept-encoding", ""),
+        keeps_open=connection == "keep-alive",
     )

@@ -75,8 +75,11 @@ class Head:
         Copying after every write would cost more than a small scan, which reads ``uncopied`` instead. The values are
         copied now if they are many, or if one of them belongs to a series that ``series`` does not have yet.
         """
-        copied, total = self._copies.get(measurement, (None, 0))[1], len(self.values)
-        checked, extent = self._backlogs.get(measurement, (copied, None))
+        known, total = self._backlogs.get(measurement), len(self.values)
+        if known is not None and known[0] == total:
+            return known[1]
+        copied = self._copies.get(measurement, (None, 0))[1]
+        checked, extent = known or (copied, None)
         if checked == total:
             return extent
         found = None
@@ -99,8 +102,9 @@ class Head:
 
     def existing_tables(self, measurement: str) -> list[HeadTable]:
         """Return the rows of a measurement without its ``backlog``."""
-        found = self.dense.get(measurement), self._copies.get(measurement, (None, 0))[0]
-        return [table for table in found if table is not None]
+        dense, copy = self.dense.get(measurement), self._copies.get(measurement, (None, 0))[0]
+        found = [] if dense is None else [dense]
+        return found if copy is None else [*found, copy]
 
     def _copy(self, measurement: str, series: ShardSeries) -> HeadTable | None:
         table, looked_at = self._copies.get(measurement, (None, 0))

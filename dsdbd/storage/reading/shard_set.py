@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from operator import attrgetter
 
 import msgspec
 import numpy as np
@@ -24,6 +25,7 @@ from dsdbd.storage.reading.value_cache import JoinedShards, ShardSpan
 from dsdbd.storage.scan.block_reader import ScanSource
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS, RunLookup
 
+_SHARD_ID = attrgetter("shard_id")
 _MANY_SHARDS = 12
 """Fewer shards are read each time: then a measurement that changes often need not be joined again and again."""
 _SMALL_CELLS = 1 << 18
@@ -43,7 +45,7 @@ class ShardSet:
         """Use ``group``, unless all shards are known to share a catalog; ``ids``: of the catalog and the shards."""
         self.spans = spans
         self._cache = cache
-        self._ids = ids or (*(span.state.catalog.id for span in spans[:1]), *(span.shard_id for span in spans))
+        self._ids = ids or ((spans[0].state.catalog.id, *map(_SHARD_ID, spans)) if spans else ())
         self._found: tuple[list[JoinedShards], list[ShardSpan]] | None = None
         self._is_complete = False
         self._is_joining = False
@@ -62,11 +64,12 @@ class ShardSet:
 
     def between(self, min_ns: int, max_ns: int) -> ShardSet | None:
         """Only the shards that may have rows within inclusive times; None without any."""
-        if len(self.spans) == 1:
-            return self if self.spans[0].start_ns <= max_ns and self.spans[0].end_ns > min_ns else None
-        inside = [span for span in self.spans if span.start_ns <= max_ns and span.end_ns > min_ns]
-        if len(inside) == len(self.spans):
+        for span in self.spans:
+            if span.start_ns > max_ns or span.end_ns <= min_ns:
+                break
+        else:
             return self
+        inside = [span for span in self.spans if span.start_ns <= max_ns and span.end_ns > min_ns]
         return ShardSet(inside, self._cache) if inside else None
 
     def _join_all(self) -> tuple[list[JoinedShards], list[ShardSpan]]:

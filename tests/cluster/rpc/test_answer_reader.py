@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dsdbd.cluster.rpc.answer_reader import Answer, AnswerReader, BrokenAnswer, TooLongAnswer
+from dsdbd.cluster.rpc.answer_reader import NO_CONTENT, Answer, AnswerReader, BrokenAnswer, TooLongAnswer
 
 
 def plain(body: bytes) -> bytes:
@@ -35,6 +35,9 @@ def read(data: bytes, cuts: list[int], max_bytes: int = 1000) -> Answer:
 def test_the_pieces_do_not_matter(parts: list[bytes], cuts: list[int]) -> None:
     body = b"".join(parts)
     assert read(plain(body), cuts) == Answer(200, "a/b", body, keeps_open=True)
+    usual = plain(body).replace(b"content-type: a/b; c=d", b"Content-Type: a/b")
+    assert read(usual, cuts) == read(usual, []) == Answer(200, "a/b", body, keeps_open=True)
+    assert read(NO_CONTENT, cuts) == read(NO_CONTENT, [1]) == Answer(204, "", b"", keeps_open=True)
     assert read(chunked(parts), cuts) == Answer(503, "", body, keeps_open=True)
 
 

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import base64
+import random
 
 import pytest
+from yarl import URL
 
 from dsdbd.coordinator.writes.consistency import Consistency
 from dsdbd.http.api.writes.formats import Target
 from dsdbd.http.auth.credentials import BearerToken, UserPassword
-from dsdbd.http.fast_path.request_head import parse_head
+from dsdbd.http.fast_path.request_head import parse_head, parse_query
 from dsdbd.http.server.aiohttp_connection import body_bytes_after
 
 HOST = "Host: x"
@@ -126,3 +128,49 @@ def test_credentials_of_a_head() -> None:
         found, _ = parse_head(head.format(parameters, line).encode())
         assert found is not None
         assert (found.credentials, found.user) == (wanted, user)
+
+
+def test_the_parameters_of_a_query_equal_those_of_aiohttp() -> None:
+    choice, accepted = random.Random(33), 0
+    pieces = [
+        *"qdb=&+;/?'*",
+        "%20",
+        "%2B",
+        "%26",
+        "%3d",
+        "%5C",
+        "%5Cn",
+        "%25",
+        "%C3%BC",
+        "%EF%BF%BD",
+        "%00",
+        "%ff",
+        "%",
+        "4",
+    ]
+    for _ in range(5000):
+        query = "".join(choice.choices(pieces, k=choice.randrange(9)))
+        found, _ = parse_query(head(f"GET /query?{query} HTTP/1.1", HOST))
+        if found is not None:
+            accepted += 1
+            assert found.form == dict(URL(f"/query?{query}", encoded=True).query), query
+    assert accepted > 500
+
+
+def test_a_query_in_a_form() -> None:
+    form = "Content-Type: application/x-www-form-urlencoded"
+    request = head("POST /query?db=d HTTP/1.1", HOST, LENGTH, form) + b"q=SHOW+USERS"
+    found, size = parse_query(request + b"GET /next")
+    assert found is not None
+    assert (found.form, size) == ({"db": "d", "q": "SHOW USERS"}, len(request))
+    for other in (
+        request[:-1],
+        request.replace(b"POST", b"GET"),
+        request.replace(b"?db=", b"?q="),
+        request.replace(b"x-www-form-urlencoded", b"json"),
+        request.replace(b"urlencoded", b"urlencoded; charset=latin-1"),
+        request.replace(b"SHOW+", b"SHOW\\"),
+        request.replace(b"HTTP/1.1", b"HTTP/1.0"),
+        request.replace(b"Host", b"Origin"),
+    ):
+        assert parse_query(other) == (None, 0), other
