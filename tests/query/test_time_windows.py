@@ -156,3 +156,21 @@ def test_the_first_difference_after_a_long_day_does_not_depend_on_the_start_of_t
     )
     later, earlier = (rows(statement.format(day), nodes, 1_700_000_000) for day in (26, 25))
     assert later == earlier[1:] == [["2020-10-26T00:00:00+01:00", 24 - 25]]
+
+
+@pytest.mark.parametrize("interval", ["7m", "25m", "50m", "90m"])
+@pytest.mark.parametrize("order", ["", " ORDER BY time DESC"])
+@pytest.mark.parametrize("fill", ["none", "null"])
+def test_buckets_where_a_clock_is_set_back_do_not_depend_on_the_number_of_series(
+    interval: str, order: str, fill: str
+) -> None:
+    statement = (
+        "SELECT count(v) FROM m WHERE time >= '2020-10-24T23:00:00Z' AND time < '2020-10-25T04:00:00Z' "
+        f"GROUP BY time({interval}) fill({fill}){order} tz('Europe/Berlin')"
+    )
+    results = []
+    for series in (1, 2):
+        points = [Row("m", (("k", str(n % series)),), (1_603_580_400 + 60 * n) * S, (("v", 1),)) for n in range(300)]
+        results.append(rows(statement, [[MemoryShard(points)]], 1_700_000_000))
+    assert results[0] == results[1]
+    assert sum(count for _, count in results[0]) == 300

@@ -79,9 +79,14 @@ def aggregate_rows(
     )
     if not has_row_counts:
         states_of_rows = _with_values(states_of_rows)
-    if len(rows.run_starts) == 1:
-        return states_of_rows, tables  # the buckets of one series are distinct and in order
-    return fold_states(plan.calls, states_of_rows, plan.grid_ns), tables
+    return _folded(plan, rows, states_of_rows), tables
+
+
+def _folded(plan: SelectPlan, rows: ScannedRows, states: AggregateStates) -> AggregateStates:
+    """Merge the states of segments that have the same group and bucket."""
+    # The buckets of one series are distinct and in order, except where a clock is set back.
+    is_folded = len(rows.run_starts) == 1 and not plan.timezone
+    return states if is_folded else fold_states(plan.calls, states, plan.grid_ns)
 
 
 def _aggregate_compiled(
@@ -126,7 +131,7 @@ def aggregate_every_row(plan: SelectPlan, rows: ScannedRows) -> AggregateStates:
         states = segment_states(call, column, mask, segments.starts, rows.time_ns)
         columns |= {f"{position}:{name}": state for name, state in states.items()}
     found = AggregateStates(rows.groups, segments.group, segments.bucket, columns)
-    return found if len(rows.run_starts) == 1 else fold_states(plan.calls, found, plan.grid_ns)
+    return _folded(plan, rows, found)
 
 
 def _with_values(states: AggregateStates) -> AggregateStates:
