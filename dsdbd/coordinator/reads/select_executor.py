@@ -264,8 +264,6 @@ class SelectExecutor:
             may_guess = asked.is_small and len(requests) == 1
             if may_guess and (both := await self._prefetch(asked, request, times, cancelled)) is not None:
                 found[source], prefetched = both
-                if prefetch.have_same_columns(prefetched.guessed, found):
-                    continue
             else:
                 places = shards_between(self._node.metadata.state, *source, *times)
                 part = ShardsRequest(request, places, None, *times)
