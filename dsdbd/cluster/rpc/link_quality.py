@@ -6,7 +6,6 @@ The figures are the kernel's (``tcp_info``), so that a busy program on either si
 from __future__ import annotations
 
 from collections import deque
-from operator import itemgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
@@ -34,7 +33,6 @@ busy program answers. A new connection is acknowledged at once."""
 _USUAL_DOUBLES_S = 3600.0
 """The usual round-trip time rises so fast, because networks are rebuilt, and falls at once."""
 _LEAST_USUAL_S = 1e-5
-_RESENT = itemgetter(1)
 
 
 class LinkReading(NamedTuple):
@@ -119,8 +117,7 @@ class LinkQuality:
 
     def problem(self) -> str:
         """What is wrong with the link; empty where nothing is."""
-        has_losses = any(map(_RESENT, self._lost))
-        for age_s, least in ((WINDOW_S, LEAST_RESENT), (SOON_S, LEAST_RESENT_SOON)) if has_losses else ():
+        for age_s, least in ((WINDOW_S, LEAST_RESENT), (SOON_S, LEAST_RESENT_SOON)):
             resent, sent = self._lost_within(age_s)
             if resent >= least and resent >= RESENT_SHARE * sent:
                 return f"packets are lost on the way: {resent} of the last {sent} had to be sent again"

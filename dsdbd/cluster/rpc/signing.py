@@ -37,9 +37,8 @@ _USUAL_HEAD = re.compile(
 class SignedHead(NamedTuple):
     """The head of a request that may be signed.
 
-    ``headers``: those of ``HEADERS`` by these names, and all others in lower case, except that Host and Content-Length
-    may be omitted. ``body_bytes``: length of the body.
-    ``size_bytes``: of the head.
+    ``headers`` has the names in ``HEADERS`` unchanged and all other names in lower case, and may omit Host and
+    Content-Length. ``body_bytes`` is the length of the body, and ``size_bytes`` is the length of the head.
     """
 
     method: str

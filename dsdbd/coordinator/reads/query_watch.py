@@ -1,4 +1,4 @@
-"""Watches a running query: ends it after the query timeout, and logs it when it takes long."""
+"""Watches a running query: cancels it after the query timeout, and logs it when it takes long."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ log = structlog.get_logger("query")
 
 
 class QueryWatch:
-    """A context at whose end a query is removed from the running queries, and its ``timers`` are cancelled."""
+    """A context that removes a query from the running queries and cancels its ``timers`` on exit."""
 
     def __init__(
         self, node: LocalNode, queries: RunningQueries, running: RunningQuery, cancelled: Cancellation

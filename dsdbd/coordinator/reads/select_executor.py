@@ -102,8 +102,6 @@ class SelectExecutor:
                 if result is not None:
                     return self._stream(None, query.Emit(plans[0].plan, result, last=True), cancelled)
             cancelled.points.used = prefetched.points_before
-        if len(plans) == 1 and not plans[0].inner:
-            return await self.run(query.paginate(plans[0].plan, schemas), cancelled)
         results = [
             subqueries.parts(self, nested, schemas, cancelled)
             if nested.inner

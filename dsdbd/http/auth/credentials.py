@@ -36,11 +36,11 @@ Credentials = UserPassword | BearerToken
 
 
 class HasCredentials(Protocol):
-    """A request of which the credentials are read when somebody asks."""
+    """A request whose credentials are decoded on demand."""
 
     @property
     def credentials(self) -> Credentials | None:
-        """None where the request has none, or none that can be read."""
+        """The credentials, or None if they are missing or invalid."""
 
 
 def credentials_of(params: Mapping[str, str], authorization: str) -> Credentials:

@@ -97,7 +97,7 @@ class FastPath:
         return self._no_content % (encoded_id, encoded_id)
 
     def common_headers(self, request_id: str) -> bytes:
-        """Return the headers with which every response head ends."""
+        """Return the last headers of every response."""
         encoded_id = request_id.encode()
         self._renew_headers()
         return self._headers % (encoded_id, encoded_id)
@@ -256,7 +256,7 @@ class FastPathConnection(asyncio.Protocol):
             asyncio.get_running_loop().call_soon(self._read_pipelined)
 
     def close_if_idle(self) -> None:
-        """Close the connection unless a request has begun; aiohttp closes its own."""
+        """Close the connection unless a request has started; aiohttp closes its own."""
         if not self.busy and self._aiohttp is None:
             self.close()
 
@@ -307,7 +307,7 @@ class FastPathConnection(asyncio.Protocol):
         self._active_s = self._started_s = time.monotonic()
 
     def _finish(self, response: bytes) -> None:
-        """Send the rest of a response, and begin the next request."""
+        """Send the rest of a response, and start the next request."""
         self.busy, self._active_s = False, time.monotonic()
         transport = self._transport
         if transport is not None and not transport.is_closing():
@@ -340,10 +340,10 @@ class FastPathConnection(asyncio.Protocol):
 
     async def _run_query(self, client: QueryClient, head: QueryHead, query: Query) -> None:
         path, status, response = self._path, 200, b""
-        path.stats.values["reqActive"] += 1
         try:
-            path.queries.log(client, query)
-            await path.queries.answer(client, query)
+            with path.stats.active("/query"):
+                path.queries.log(client, query)
+                await path.queries.answer(client, query)
         except Exception as error:  # the client gets a response in every case
             if not isinstance(error, DSDBError | ConnectionError):
                 log.exception("internal error in a request", method=head.method, path=redact(head.path_qs))
@@ -355,7 +355,6 @@ class FastPathConnection(asyncio.Protocol):
                 response = _encode(formatted_error(told, client.content_type, is_query=True), client.common_headers())
                 status, client.size_bytes = _outcome_of(response)
         finally:
-            path.stats.values["reqActive"] -= 1
             self._task = self._query = None
         self._finish(response)
         if not head.headers.keeps_open:

@@ -1,4 +1,4 @@
-"""Sends the response to a query that the fast path serves, in one piece or in HTTP chunks."""
+"""Sends the response to a query that the fast path serves, with a Content-Length or in HTTP chunks."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ class QueryClient:
         return start.encode() + self.common_headers()
 
     def _write_chunk(self, data: bytes) -> None:
-        if data:  # An empty chunk would end the response.
+        if data:  # An empty chunk would terminate the response.
             self._write(b"%x\r\n%b\r\n" % (len(data), data))
             self.size_bytes += len(data)
 

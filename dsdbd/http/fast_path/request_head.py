@@ -94,7 +94,7 @@ class QueryHead(NamedTuple):
 
     @property
     def credentials(self) -> Credentials | None:
-        """None where the request has none, or none that can be read."""
+        """The credentials, or None if they are missing or invalid."""
         return _credentials(self.form.get("u", ""), self.form.get("p", ""), self.headers.authorization)
 
 
@@ -106,7 +106,7 @@ class RequestHead(NamedTuple):
 
     @property
     def credentials(self) -> Credentials | None:
-        """None where the request has none, or none that can be read."""
+        """The credentials, or None if they are missing or invalid."""
         params = self.line.params
         return _credentials(params.get("u", ""), params.get("p", ""), self.headers.authorization)
 

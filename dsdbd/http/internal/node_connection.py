@@ -20,6 +20,7 @@ from dsdbd.errors import TOO_LARGE, BodyTooLarge, DSDBError
 from dsdbd.http.auth.node_signature import is_between_loopback
 from dsdbd.http.internal.keepalive import KEEPALIVE_S
 from dsdbd.http.server.arriving_body import ArrivingBody
+from dsdbd.http.server.middleware import INTERNAL_ERROR
 from dsdbd.http.server.request_metrics import REQUESTS
 from dsdbd.http.server.responses import JSON, error_body
 
@@ -213,7 +214,7 @@ class NodeConnection(asyncio.Protocol):
             return error.http_status, error_body(error)
         except Exception:
             log.exception("internal error in a request of another node", route=self._route.name if self._route else "")
-            return 500, error_body(DSDBError("internal error; the daemon's log has the details"))
+            return 500, error_body(DSDBError(INTERNAL_ERROR))
         return 200 if content else 204, content
 
 

@@ -16,6 +16,7 @@ from dsdbd.decoding import msgpack_decoder
 from dsdbd.errors import DSDBError, OutcomeUnknown, RequestError
 from dsdbd.http.internal.keepalive import KEEPALIVE_S, answer_when_done, keep_alive
 from dsdbd.http.server.client_disconnect import cancel_when_gone
+from dsdbd.http.server.middleware import INTERNAL_ERROR
 from dsdbd.http.server.responses import error_body
 
 if TYPE_CHECKING:
@@ -123,5 +124,5 @@ def _encoded_result(error: BaseException | None) -> bytes:
         return b""
     if not isinstance(error, DSDBError):
         log.error("internal error in a request of another node", route=BATCHES_PATH, exc_info=error)
-        error = OutcomeUnknown("internal error; the daemon's log has the details")
+        error = OutcomeUnknown(INTERNAL_ERROR)
     return error_body(error)

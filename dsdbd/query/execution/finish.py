@@ -199,10 +199,7 @@ def _series_block(plan: SelectPlan, rows: Table, calls: Mapping[int, Column]) ->
             return carry_forward(column, rows.group)
         return column
 
-    data = []
-    for output in plan.columns:
-        column = lookup(output.expr) if type(output.expr) is Slot else None
-        data.append(nan_to_missing(to_column(evaluate(output.expr, lookup), size) if column is None else column))
+    data = [nan_to_missing(to_column(evaluate(column.expr, lookup), size)) for column in plan.columns]
     titles = (plan.time_name, *[column.name for column in plan.columns])
     starts = np.zeros(1, np.int64) if len(rows.groups.name_codes) == 1 else run_starts(rows.group)
     times = Column(FieldType.INTEGER, rows.time)

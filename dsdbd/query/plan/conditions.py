@@ -18,7 +18,6 @@ NO_SERIES = AnyOf(())
 _NO_VALUE = MathCall("abs", [Lit("")])
 """An operand without a value in any row: every comparison with it is false."""
 _WITHOUT_ROW_VALUE = frozenset({ast.DurationLiteral, ast.TimeLiteral})
-_WITH_OPERANDS = frozenset({ast.BinaryExpr, ast.ParenExpr, ast.Call})
 _COMPARISONS = frozenset({"=", "!=", "<", "<=", ">", ">=", "=~", "!~"})
 _MIRRORED = {"<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
@@ -38,8 +37,6 @@ def split_row_condition(condition: ast.Expr | None, schema: MeasurementSchema) -
     """
     if condition is None:
         return RowCondition()
-    if (whole := _tag_predicate(condition, schema)) is not None:
-        return RowCondition(flattened(whole))
     predicates: list[TagPredicate] = []
     filters: list[Expr] = []
     for part in _conjuncts(condition):
@@ -220,8 +217,7 @@ def check_condition(condition: ast.Expr | None) -> None:
     while pending:
         expr = pending.pop()
         if type(expr) is ast.BinaryExpr:
-            if type(expr.lhs) is not ast.VarRef or type(expr.rhs) in _WITH_OPERANDS:
-                pending += expr.rhs, expr.lhs
+            pending += expr.rhs, expr.lhs
         elif type(expr) is ast.ParenExpr:
             pending.append(expr.expr)
         elif type(expr) is ast.Call:

@@ -154,8 +154,7 @@ class Planner:
 
     def plan(self, select: ast.Select, times: Sequence[TimePart] = ()) -> SelectPlan:
         """Plan a statement without subqueries. ``times``: its ``time_parts``, if the caller has them."""
-        if select.sort:
-            refuse_unsupported(select)
+        refuse_unsupported(select)
         self._resolve_measurements(select)
         key = _select_list_key(select, self.source_schema)
         cached = None if key is None else _select_lists.get(key)
@@ -313,9 +312,9 @@ class Planner:
 
     def _reads_fields(self) -> bool:
         """False when no name in the select list is a field: the answer is empty then."""
-        return not {"tag", "unknown"}.issuperset(
-            [call.ref.type for call in self._calls] or [ref.type for ref in self._refs]
-        )
+        if self._calls:
+            return any(call.ref.type not in ("tag", "unknown") for call in self._calls)
+        return any(ref.type not in ("tag", "unknown") for ref in self._refs)
 
     def output_names(self) -> tuple[str, ...]:
         """Names of the columns before duplicates are numbered."""
@@ -584,8 +583,6 @@ def refuse_unsupported(select: ast.Select) -> None:
 def _checked(plan: SelectPlan) -> SelectPlan:
     """Return the plan. Raises RequestError if its result has too many buckets; ``fill(none)`` omits the empty ones."""
     if not plan.interval_ns or not plan.bounded_below or not plan.calls or plan.fill == "none":
-        return plan
-    if (plan.max_ns - plan.min_ns) // plan.interval_ns + len(plan.parts) < MAX_QUERY_BUCKETS:
         return plan
     buckets = sum(max((high - low) // plan.interval_ns + 1, 0) for low, high in plan.ranges)
     if plan.limit and not any(call.transforms for call in plan.calls):

@@ -1,4 +1,4 @@
-"""Ordinary queries bypass aiohttp. Their responses, log lines and counters must equal those of queries that do not."""
+"""Ordinary queries bypass aiohttp. Their responses, log lines and counters must not depend on the path."""
 
 from __future__ import annotations
 
@@ -163,7 +163,7 @@ def test_a_killed_stream_never_looks_complete(daemon):
         assert sock.recv(1, socket.MSG_PEEK)
         daemon.rows(f"KILL QUERY {running(daemon)[0][0]}")
         wait_until(lambda: not running(daemon), "the query has ended although its client reads nothing")
-        # The connection is reset unless its buffers still had room for the error.
+        # The connection is reset unless its buffers still had space for the error.
         with contextlib.suppress(http.client.IncompleteRead, ConnectionResetError):
             assert receive(sock)[3].endswith(b'"error":"query interrupted"}]}\n')
 

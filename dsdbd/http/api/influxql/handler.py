@@ -124,7 +124,7 @@ class QueryHandler:
         return None if changes(query.statements) else query
 
     def log(self, client: Client[object], query: Query) -> None:
-        """Write the text of a query to the log, if the query log is enabled."""
+        """Write the text of a query to the query log, if that is enabled."""
         if self._node.config.data.query_log_enabled:
             log_statement(query.text, query.form.get("db", ""), query.user, client.address or "-", client.request_id)
 

@@ -93,7 +93,7 @@ def track(
         databases=lambda: referenced_databases(statements, database),
     )
     watch = QueryWatch(node, queries, running, cancelled)
-    timers = watch.timers
+    timers = watch.timers  # If ``stop`` referred to ``watch``, each query would leave a reference cycle.
     return watch
 
 
