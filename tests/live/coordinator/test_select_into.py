@@ -73,8 +73,8 @@ def test_points_written_through_one_node_are_read_through_all(nodes: list[Daemon
             assert _without_names(copied) == _without_names(expected)
 
 
-def _without_names(document: Any) -> list[tuple[Any, Any]]:
-    return [(series["tags"], series["values"]) for series in document["results"][0]["series"]]
+def _without_names(document: Any) -> list[list[Any]]:
+    return [[series["tags"], series["values"]] for series in document["results"][0]["series"]]
 
 
 def test_aggregates_of_subqueries_are_written(nodes: list[Daemon]) -> None:
