@@ -141,6 +141,14 @@ INTENDED: tuple[Intended, ...] = (
         proof="tests/query/test_time_zones.py",
     ),
     Intended(
+        "`difference()` or `derivative()` of `GROUP BY time(1d)` with `tz()`, starting on the day after a clock is set "
+        "back",
+        r"(difference|derivative)\(.*time >= '2018-10-29'.* tz\('Europe",
+        "select difference(count(v)) from dst where time >= '2018-10-29' and time < '2018-10-30' group by time(1d) "
+        "tz('Europe/Berlin')",
+        both_answer,
+    ),
+    Intended(
         "rows of `GROUP BY time` with `tz()` beside a change of the clock, for selectors and with `ORDER BY time DESC`",
         r"(min|max|first|last|percentile|order by time desc).* tz\('(Europe|America|Australia)",
         "select last(f) from dst where time >= '2018-10-28' and time < '2018-10-29' group by time(2h) fill(0) "
