@@ -22,7 +22,7 @@ from dsdbd.query.tables.series_rows import InterleavedSeries, SeriesBlock, Serie
 from dsdbd.query.tables.sorting import run_lengths
 
 _VALUES = b',"values":['
-_END = b"]}"
+_END, _PARTIAL_END = b"]}", b'],"partial":true}'
 PARTIAL_MARK_ROWS = 10_000
 """A longer series of a SELECT is marked ``partial`` although it is complete, as in InfluxDB 1.x."""
 _NEVER_PARTIAL = -(1 << 62)
@@ -41,7 +41,8 @@ class AnswerPart(msgspec.Struct, frozen=True):
 class JsonDocument:
     """Writes ``{"results":[…]}`` and a newline in pieces, each of which takes a few milliseconds.
 
-    Call ``begin``, any number of ``part``, and ``end`` for each statement, and ``close`` after the last.
+    Call ``begin``, any number of ``part``, and ``end`` for each statement, and ``close`` after the last. ``end`` may
+    also follow any text that ``part`` has yielded, so the document of an interrupted query is valid.
     """
 
     can_tell_errors = True
@@ -74,9 +75,7 @@ class JsonDocument:
     def part(self, part: AnswerPart) -> Iterator[bytes]:
         """Write more series, or more rows of the last one."""
         if type(part.series) is InterleavedSeries and not part.continues and not _has_long_series(part.series):
-            yield self._take_series_end() + (b"," if self._series else b',"series":[')
-            self._series, self._rows = True, _rows_of_last_series(part.series[-1])
-            yield from self._hold_back_end(encode_interleaved(part.series, self._unit_ns))
+            yield from self._add_series(encode_interleaved(part.series, self._unit_ns), part.series[-1])
             return
         series = list(part.series)
         if part.continues and self._held and series:
@@ -85,15 +84,19 @@ class JsonDocument:
         for rows in _split_after_long_series(series):
             if isinstance(rows, SeriesBlock) and len(rows) == 0:
                 continue
-            yield self._take_series_end() + (b"," if self._series else b',"series":[')
-            self._series, self._held = True, b""
-            self._rows = _rows_of_last_series(rows)
-            yield from self._hold_back_end(encode_series(rows, self._unit_ns))
+            yield from self._add_series(encode_series(rows, self._unit_ns), rows)
+
+    def _add_series(self, pieces: Iterator[bytes], last: SeriesRows | SeriesBlock) -> Iterator[bytes]:
+        separator = self._take_series_end() + (b"," if self._series else b',"series":[')
+        self._series, self._rows = True, _rows_of_last_series(last)
+        return self._hold_back_end(separator, pieces)
 
     def _take_series_end(self) -> bytes:
-        """The end of the last series, which was held back."""
+        """Return the end of the last series, which was held back. A series that was cut after a row is closed."""
         held, self._held = self._held, b""
-        return b'],"partial":true}' if held == _END and self._rows > PARTIAL_MARK_ROWS else held
+        if held and not held.endswith(b"}"):
+            return held.removesuffix(b",") + _PARTIAL_END
+        return _PARTIAL_END if held == _END and self._rows > PARTIAL_MARK_ROWS else held
 
     def _continue_series(self, rows: SeriesRows) -> Iterator[bytes]:
         """Write more rows of the last series."""
@@ -104,19 +107,16 @@ class JsonDocument:
         first = b""
         while len(first) < opening:
             first += next(pieces)
-        yield b","
-        self._held = b""
         self._rows += len(rows)
-        yield from self._hold_back_end(_chain(first[opening:], pieces))
+        yield from self._hold_back_end(b",", _chain(first[opening:], pieces))
 
-    def _hold_back_end(self, pieces: Iterator[bytes]) -> Iterator[bytes]:
+    def _hold_back_end(self, separator: bytes, pieces: Iterator[bytes]) -> Iterator[bytes]:
         """Hold back the end of the last series, because more rows may follow."""
-        held = b""
+        self._held = separator
         for piece in pieces:
-            text = held + piece
-            held = text[-len(_END) :]
+            text = self._held + piece
+            self._held = text[-len(_END) :]
             yield text[: -len(_END)]
-        self._held = held
 
     def end(self, error: str | None = None, *, partial: bool = False) -> bytes:
         """End the result of a statement; ``partial``: it is incomplete."""

@@ -6,10 +6,12 @@ import base64
 import contextlib
 import gzip
 import http.client
+import json
 import re
 import signal
 import socket
 from urllib.parse import urlencode
+from urllib.request import urlopen
 
 import pytest
 
@@ -166,6 +168,16 @@ def test_a_killed_stream_never_looks_complete(daemon):
         # The connection is reset unless its buffers still had space for the error.
         with contextlib.suppress(http.client.IncompleteRead, ConnectionResetError):
             assert receive(sock)[3].endswith(b'"error":"query interrupted"}]}\n')
+
+
+@pytest.mark.parametrize("pretty", ["false", "true"])
+def test_a_killed_stream_is_valid_json_without_gaps(daemon, pretty):
+    with urlopen(daemon.url("/query", db="d", q=ALL_ROWS, epoch="ns", pretty=pretty), timeout=60) as response:
+        first = response.read(1000)
+        daemon.rows(f"KILL QUERY {running(daemon)[0][0]}")
+        (result,) = json.loads(first + response.read())["results"]
+    times = [row[0] for row in result["series"][0]["values"]]
+    assert result["error"] == "query interrupted" and times == list(range(len(times)))
 
 
 def test_credentials_privileges_and_the_access_log(tmp_path):

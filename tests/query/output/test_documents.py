@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from itertools import chain, islice
 
 import numpy as np
 import pyarrow as pa
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
+from dsdbd.limits import ENCODE_ROWS
 from dsdbd.model.columns import Column
 from dsdbd.model.field_type import FieldType
 from dsdbd.query import (
@@ -25,6 +28,7 @@ from dsdbd.query import (
     encode_results_json,
 )
 from dsdbd.query.tables.groups import GroupSet
+from dsdbd.query.tables.series_rows import InterleavedSeries
 from tests.query.query_engine import encode_results_csv
 
 TITLES = ("time", "a,b", "s")
@@ -186,3 +190,36 @@ def test_a_series_with_many_rows_says_partial() -> None:
 
 def test_no_statement_is_a_document_too() -> None:
     assert JsonDocument(epoch=None).close() == b"".join(encode_results_json([]))
+
+
+@pytest.mark.parametrize("timezone", ["", "Europe/Berlin"], ids=["compiled encoder", "NumPy encoder"])
+@pytest.mark.parametrize("kind", ["rows", "block", "interleaved"])
+def test_a_json_document_can_be_closed_after_any_text(kind, timezone):
+    sizes = (ENCODE_ROWS, 1, ENCODE_ROWS + 7, 3, 9)
+    series = [rows_of("m", {"h": f"v{number}"}, 0, size) for number, size in enumerate(sizes)]
+    block = replace(block_of(series), timezone=timezone)
+    parts = [
+        AnswerPart(
+            {
+                "rows": [replace(rows, timezone=timezone) for rows in series],
+                "block": [block],
+                "interleaved": InterleavedSeries({0: block}, [(0, 0, 2), (0, 2, 5)]),
+            }[kind]
+        ),
+        AnswerPart([replace(rows_of("m", {"h": "v4"}, sizes[-1], 2 * ENCODE_ROWS), timezone=timezone)], continues=True),
+    ]
+
+    def rows_after(count):
+        document = JsonDocument(epoch=None)
+        texts = [document.begin(0), *islice(chain.from_iterable(map(document.part, parts)), count)]
+        (result,) = json.loads(b"".join([*texts, document.end("interrupted"), document.close()]))["results"]
+        assert result["error"] == "interrupted"
+        return [(one["tags"], row) for one in result.get("series", ()) for row in one["values"]]
+
+    everything = rows_after(None)
+    assert len(everything) == sum(sizes) + 2 * ENCODE_ROWS
+    count = 0
+    while (rows := rows_after(count)) != everything:
+        assert rows == everything[: len(rows)]
+        count += 1
+    assert count > 2

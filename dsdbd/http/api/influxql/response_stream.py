@@ -174,9 +174,10 @@ class ResponseStream(Generic[_Response]):
             await self._body.add(b"".join(pieces))
             return
         while block := await self._reader.work(next_block, pieces):
+            # The document can only be closed after all text that it has produced.
+            await self._body.add(block)
             if self._body.is_begun:
                 self._cancelled.check()
-            await self._body.add(block)
 
     def _mark(self, document: Document, indenter: Indenter | None) -> int:
         """Remember a position of the document, to which it can return until something behind it is sent."""
