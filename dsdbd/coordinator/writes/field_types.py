@@ -3,11 +3,13 @@
 The first type of a field holds for its whole retention policy and is in the replicated metadata. Values of another type
 get a key of their own (``model.field_type``), so that replicas never disagree about a type, in whatever order batches
 reach them. Within one shard group a field has one type, as in InfluxDB 1.x: there a point with another one is most
-often a mistake of its sender. Only writes at the same time may give it two; then both are stored and answered.
+often a mistake of its sender. Only concurrent writes can give it two types; then both are stored and returned.
 """
 
 from __future__ import annotations
 
+import asyncio
+from itertools import takewhile
 from time import monotonic
 from typing import TYPE_CHECKING
 
@@ -63,18 +65,27 @@ class FieldTypes:
         self._reader = reader
         self._held: dict[_TypesKey, tuple[float, dict[str, FieldType]]] = {}
         """Types that were read earlier, with their expiry. They can accept a value but never reject one."""
+        self._first_writes: dict[asyncio.Future[None], tuple[str, set[str]]] = {}
+        """The unfinished writes that register fields, in order, each with its database and measurements."""
 
     def forget(self) -> None:
         """Clear the cached types, because a delete may have removed the last value of a field."""
         self._held = {}
 
     async def settle(
-        self, database: str, policy: RetentionPolicy, points: Sequence[Points], *, is_copy: bool
+        self,
+        database: str,
+        policy: RetentionPolicy,
+        points: Sequence[Points],
+        finished: asyncio.Future[None],
+        *,
+        is_copy: bool,
     ) -> tuple[Sequence[Points], list[DroppedPoints]]:
         """The points with each value under its key, registered in the metadata, and those that were dropped.
 
         Every time must be covered by a shard group. ``is_copy``: the rows were stored before, in a backup or in a shard
-        that the metadata lost, so they are retained even if their shard group has another type.
+        that the metadata lost, so they are retained even if their shard group has another type. The caller completes
+        ``finished`` when the write has succeeded or failed.
         """
         if is_copy:
             if self._node.metadata.state.feature_level >= 1:
@@ -82,9 +93,10 @@ class FieldTypes:
                 points = await run_or_offload(_column_count(points), _copies_with_keys, points, policy)
             await self._register(database, policy, points, _every_key)
             return points, []
-        policy = await self._register(database, policy, points, _first_types)
+        policy = await self._register(database, policy, points, _first_types, finished)
         if await run_or_offload(_column_count(points), have_first_types, points, policy):
             return points, []
+        await self._wait_for_first_writes(database, points, finished)
         if type(points) is Samples:
             return await self._settle_samples(database, policy, points)
         changed: dict[str, set[str]] = {}
@@ -109,6 +121,15 @@ class FieldTypes:
             settled, count = filter_rows(settled, masks)
         await self._register(database, policy, settled, _every_key)
         return settled, [DroppedPoints(first, count)] if count else []
+
+    async def _wait_for_first_writes(self, database: str, points: Sequence[Points], own: asyncio.Future[None]) -> None:
+        """Wait for earlier writes that add fields to these measurements, because the shards lack their types."""
+        earlier = list(takewhile(lambda write: write[0] is not own, self._first_writes.items()))
+        if earlier:
+            sent = await run_or_offload(_column_count(points), _first_types, points)
+            for finished, (name, measurements) in earlier:
+                if name == database and not measurements.isdisjoint(sent):
+                    await asyncio.wait([finished])
 
     async def _settle_samples(
         self, database: str, policy: RetentionPolicy, samples: Samples
@@ -151,9 +172,14 @@ class FieldTypes:
         policy: RetentionPolicy,
         points: Sequence[Points],
         asked: Callable[[Sequence[Points]], dict[str, dict[str, FieldType]]],
+        finished: asyncio.Future[None] | None = None,
     ) -> RetentionPolicy:
         """Register what ``asked`` gives for the points, as far as it is new; returns the policy with it."""
-        for fields in await run_or_offload(_column_count(points), lambda: _new_fields(policy, asked(points))):
+        commands = await run_or_offload(_column_count(points), lambda: _new_fields(policy, asked(points)))
+        if commands and finished is not None:
+            self._first_writes[finished] = database, {name for fields in commands for name in fields}
+            finished.add_done_callback(self._first_writes.pop)
+        for fields in commands:
             await self._node.metadata.propose(CreateFields(database, policy.name, fields))
         return lookups.policy(self._node.metadata.state, database, policy.name)
 
@@ -234,6 +260,12 @@ def _first_types(points: Sequence[Points]) -> dict[str, dict[str, FieldType]]:
     for measurement, key, kind in columns_of(points):
         asked.setdefault(measurement, {}).setdefault(field_of(key), kind)
     return asked
+
+
+def has_mixed_types(points: Sequence[Points]) -> bool:
+    """Return whether some field has values of several types in these points."""
+    first = _first_types(points)
+    return any(first[measurement][field_of(key)] is not kind for measurement, key, kind in columns_of(points))
 
 
 def _every_key(points: Sequence[Points]) -> dict[str, dict[str, FieldType]]:

@@ -23,7 +23,7 @@ from dsdbd.cluster.shard_map import key_of, shard_key
 from dsdbd.coordinator.clock_agreement import clock_problem
 from dsdbd.coordinator.metadata_propagation import PropagatedShards
 from dsdbd.coordinator.writes.consistency import Consistency
-from dsdbd.coordinator.writes.field_types import DroppedPoints, filter_rows
+from dsdbd.coordinator.writes.field_types import DroppedPoints, filter_rows, has_mixed_types
 from dsdbd.coordinator.writes.local_writer import LocalBatch
 from dsdbd.coordinator.writes.offload import run_or_offload
 from dsdbd.coordinator.writes.recent_points import RecentPoints
@@ -225,24 +225,35 @@ class PointsWriter:
         if consistency is None and policy.consistency is not None:
             consistency = Consistency(policy.consistency)
         points = self._sendable(points)
-        policy, points, dropped = await self._storable(
-            database, policy, points, is_new=newest_version is None, is_copy=has_keys, keep_expired=keep_expired
-        )
-        if not points or (dropped and is_all_or_nothing):
-            return dropped
-        version = await self.clock.next_reserved() if newest_version is None else newest_version
-        if _is_small(points):
-            parts = self._split(database, policy, points, version)
-        else:
-            parts = await asyncio.to_thread(self._split, database, policy, points, version)
-        shard_ids = [part.key.shard_id for part in parts]
-        storing = self._replicas.store(parts, consistency, is_new=newest_version is None)
-        if self._propagated.has_all(shard_ids):
-            await storing
-        else:
-            error, _ = await asyncio.gather(storing, self._propagated.propagate(shard_ids), return_exceptions=True)
-            if error is not None:
-                raise error
+        finished: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        try:
+            policy, points, dropped = await self._storable(
+                database,
+                policy,
+                points,
+                finished,
+                is_new=newest_version is None,
+                is_copy=has_keys,
+                keep_expired=keep_expired,
+                is_all_or_nothing=is_all_or_nothing,
+            )
+            if not points or (dropped and is_all_or_nothing):
+                return dropped
+            version = await self.clock.next_reserved() if newest_version is None else newest_version
+            if _is_small(points):
+                parts = self._split(database, policy, points, version)
+            else:
+                parts = await asyncio.to_thread(self._split, database, policy, points, version)
+            shard_ids = [part.key.shard_id for part in parts]
+            storing = self._replicas.store(parts, consistency, is_new=newest_version is None)
+            if self._propagated.has_all(shard_ids):
+                await storing
+            else:
+                error, _ = await asyncio.gather(storing, self._propagated.propagate(shard_ids), return_exceptions=True)
+                if error is not None:
+                    raise error
+        finally:
+            finished.set_result(None)
         if newest_version is None and policy.subscriptions and self._forward is not None:
             self._forward(database, policy.name, points)
         return dropped
@@ -254,16 +265,21 @@ class PointsWriter:
         database: str,
         policy: RetentionPolicy,
         points: Sequence[Points],
+        finished: asyncio.Future[None],
         *,
         is_new: bool,
         is_copy: bool,
         keep_expired: bool,
+        is_all_or_nothing: bool,
     ) -> tuple[RetentionPolicy, Sequence[Points], list[DroppedPoints]]:
         """Create shard groups and fields. Return the updated policy, the points to store, and the dropped points."""
         dropped: list[DroppedPoints] = []
         is_quick = bool(points) and (type(points) is Samples or _has_few_columns(points))
         is_ready = is_quick and self._is_covered(points, policy, self._node.clock.now_ns())
         if not is_ready:
+            if is_all_or_nothing and await run_or_offload(count_rows(points), has_mixed_types, points):
+                # A field's first type must be registered by the write that stores it, because other writes wait for it.
+                return policy, [], [DroppedPoints("a field has several types", count_rows(points))]
             if not keep_expired:
                 points, dropped = self._drop_expired(policy, points)
             policy = await self._ensure_shard_groups(database, policy, points)
@@ -275,7 +291,7 @@ class PointsWriter:
             points, rejected = await self.admission.filter_new_fields(database, policy, points)
             dropped += rejected
         if not is_ready:
-            points, conflicting = await self._field_types.settle(database, policy, points, is_copy=is_copy)
+            points, conflicting = await self._field_types.settle(database, policy, points, finished, is_copy=is_copy)
             dropped += conflicting
         return policy, points, dropped
 

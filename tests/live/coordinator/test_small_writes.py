@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import http.client
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
@@ -92,3 +93,24 @@ def test_concurrent_agents_in_a_cluster_with_the_previous_release(cluster: Clust
         assert node.rows("SELECT min(v), max(v) FROM m1", db="d", epoch="ns") == [[0, 9, 9]], "the last write wins"
     assert other.request_count(BATCHES_PATH) > 0
     assert BATCHES_PATH not in old.log
+
+
+def test_one_of_two_concurrent_first_writes_fixes_the_type_of_a_field(cluster: Cluster) -> None:
+    (node,) = cluster.grow(1)
+    node.rows("CREATE DATABASE d")
+    together = threading.Barrier(2)
+
+    def client(value: str) -> list[int]:
+        statuses = []
+        with contextlib.closing(http.client.HTTPConnection(node.address, timeout=60)) as connection:
+            for turn in range(100):
+                together.wait(60)
+                connection.request("POST", "/write?db=d", f"m{turn} v={value} {len(value)}")
+                response = connection.getresponse()
+                response.read()
+                statuses.append(response.status)
+        return statuses
+
+    with ThreadPoolExecutor(2) as pool:
+        floats, strings = pool.map(client, ("1", '"s"'))
+    assert [sorted(pair) for pair in zip(floats, strings, strict=True)] == [[204, 400]] * 100
