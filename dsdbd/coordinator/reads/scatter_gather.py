@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import enum
 from collections import Counter
 from typing import TYPE_CHECKING, Protocol
 
@@ -65,6 +66,16 @@ class ReadRequest(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
     now_ns: int = 0
     metadata_index: int = 0
     most_rows: int = 0
+
+
+class WhenBehind(enum.StrEnum):
+    """What an owner does if its replica may be missing points. The value is the query string of the read request."""
+
+    REFUSE = "others=1"
+    READ = "repaired=1"
+    """The coordinator has had the replica repaired, or warns its client."""
+    REPAIR = ""
+    """Coordinators of versions 0.1.0 and 0.2.0 leave the repair to the owner."""
 
 
 _UNKNOWN_KIND = "unknown kind of read request"
@@ -316,7 +327,7 @@ class ScatterGather:
             raise ShardUnavailable(f"data node {owner} is not registered")
         body = encode(msgspec.structs.replace(request, metadata_index=node.metadata.state.index))
         timeout_s = node.config.cluster.shard_mapper_timeout_s
-        path = "/internal/read?others=1" if refuse_behind else "/internal/read"
+        path = f"/internal/read?{WhenBehind.REFUSE if refuse_behind else WhenBehind.READ}"
         try:
             return await node.peers.call(peer.tcp_addr, "POST", path, body, timeout_s=timeout_s)
         except RequestError as error:
@@ -327,6 +338,12 @@ class ScatterGather:
             raise ShardUnavailable(
                 f"{peer.tcp_addr} runs DSDB 0.1.0, which cannot serve SQL or deletes by value; upgrade it first"
             ) from error
+
+    async def repair_own_replicas(self, part: ShardsRequest, options: ReadOptions) -> None:
+        """Try to repair the replicas of this node that may be missing points, before another node reads them."""
+        behind = [one for one in part.places if len(one.shard.owners) > 1 and not self._health.is_clean_locally(one)]
+        if behind and (own := self._node.data_id) is not None:
+            await self._try_repair(own, part, behind, options)
 
     async def _try_repair(
         self, owner: int, part: ShardsRequest, places: Sequence[ShardPlace], options: ReadOptions

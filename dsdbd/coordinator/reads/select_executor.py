@@ -24,7 +24,7 @@ from dsdbd.coordinator.reads.queried_shards import requested_shards, schema_requ
 from dsdbd.coordinator.reads.query_threads import QueryThreads
 from dsdbd.coordinator.reads.read_options import ReadLevel
 from dsdbd.coordinator.reads.row_reader import RowReader, merged
-from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ScatterGather, ShardsRequest
+from dsdbd.coordinator.reads.scatter_gather import ReadRequest, ScatterGather, ShardsRequest, WhenBehind
 from dsdbd.coordinator.reads.show_executor import ShowExecutor
 from dsdbd.errors import RequestError, ShardUnavailable, Unavailable
 from dsdbd.limits import MAX_CACHED_STATEMENT_CHARS
@@ -195,11 +195,8 @@ class SelectExecutor:
 
     # --- reading the shards of this node
 
-    async def serve(self, body: bytes, cancelled: Cancellation, *, refuse_behind: bool = False) -> bytes:
-        """Respond to another coordinator's request for shards that this node owns.
-
-        ``refuse_behind``: raise CopyBehind if a replica may be missing points.
-        """
+    async def serve(self, body: bytes, cancelled: Cancellation, when_behind: WhenBehind) -> bytes:
+        """Respond to another coordinator's request for shards that this node owns. Raises Unavailable."""
         request = decode_request(body, ReadRequest)
         if request.kind == "statement":
             return b""  # This makes a coordinator of version 0.2.0 request the schema and the rows separately.
@@ -209,10 +206,12 @@ class SelectExecutor:
             raise ShardUnavailable(
                 "this node's metadata does not hold all of the shards; they may just have been dropped"
             )
-        await self._health.wait_until_caught_up(places, refuse_behind=refuse_behind)
+        await self._health.wait_until_caught_up(places, refuse_behind=when_behind is WhenBehind.REFUSE)
         plan = None
         if len(request.argument) <= _SMALL_BYTES and request.kind in ("query", "select"):
             plan = requested_plan(request)
+        if when_behind is WhenBehind.REPAIR:
+            await self._scatter.repair_own_replicas(ShardsRequest(request, tuple(places), plan), cancelled.options)
         answer = await self._run(request, self._executor.shards(places), plan, cancelled)
         if isinstance(answer, bytes):
             return answer

@@ -10,6 +10,7 @@ import structlog
 from aiohttp import web
 
 from dsdbd.coordinator.reads.cancellation import Cancellation
+from dsdbd.coordinator.reads.scatter_gather import WhenBehind
 from dsdbd.coordinator.statements.show_queries import own_queries
 from dsdbd.coordinator.writes.remote_writer import BATCHES_PATH, ShardBatch
 from dsdbd.decoding import msgpack_decoder
@@ -77,11 +78,11 @@ class PointHandlers:
 
         return await answer_when_done(request, delete())
 
-    async def serve_read(self, body: bytes, *, refuse_behind: bool) -> bytes:
+    async def serve_read(self, body: bytes, *, when_behind: WhenBehind) -> bytes:
         """Read shards. Cancelling the call also stops its worker thread."""
         cancelled = Cancellation()
         try:
-            return await self._reader.serve(body, cancelled, refuse_behind=refuse_behind)
+            return await self._reader.serve(body, cancelled, when_behind)
         except BaseException:
             cancelled.cancel()
             raise
@@ -90,7 +91,8 @@ class PointHandlers:
         """Read shards; the work is cancelled when the coordinator has gone."""
         cancelled = Cancellation()
         with cancel_when_gone(request, cancelled):
-            work = asyncio.create_task(self._reader.serve(body, cancelled, refuse_behind="others" in request.query))
+            when_behind = next(one for one in WhenBehind if one in request.query_string)
+            work = asyncio.create_task(self._reader.serve(body, cancelled, when_behind))
             # The error has no reader when the coordinator has gone.
             work.add_done_callback(lambda task: task.cancelled() or task.exception())
             try:

@@ -13,6 +13,7 @@ from dsdbd.cluster.membership.admission import removed_reason
 from dsdbd.cluster.membership.renaming import announcement
 from dsdbd.cluster.rpc import signing
 from dsdbd.cluster.secrets import invitations, keyring
+from dsdbd.coordinator.reads.scatter_gather import WhenBehind
 from dsdbd.coordinator.writes import series_admission
 from dsdbd.coordinator.writes.remote_writer import BATCHES_PATH
 from dsdbd.errors import ForeignCluster, NodeRemoved
@@ -45,7 +46,7 @@ if TYPE_CHECKING:
 
 _SHARD = re.compile(r"/internal/shards/([0-9]{1,18})(?:\?(.*))?")
 _BATCHES = re.compile(BATCHES_PATH + r"(?:\?index=([0-9]{1,18}))?")
-_READ = re.compile(r"/internal/read(\?others=1)?")
+_READ = re.compile(rf"/internal/read(?:\?({WhenBehind.REFUSE}|{WhenBehind.READ}))?")
 _FILES = "/internal/files/{token:[0-9a-f]{32}}"
 
 
@@ -145,7 +146,7 @@ class NodeApi:
 
     def _begin_read(self, path: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)
-        return functools.partial(self._points.serve_read, refuse_behind=bool(path[1]))
+        return functools.partial(self._points.serve_read, when_behind=WhenBehind(path[1] or ""))
 
     def _begin_read_repair(self, _: re.Match[str], headers: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
         self._check_member(headers)

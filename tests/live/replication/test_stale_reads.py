@@ -22,9 +22,13 @@ from dsdb_cli.exporting.stale_results import StaleResults
 from dsdb_cli.server.arrow_query import ARROW
 from dsdb_cli.server.client import Client
 from dsdb_cli.server.endpoint import Endpoint
+from dsdbd.cluster.rpc.message_codec import encode
+from dsdbd.coordinator.reads.scatter_gather import ReadRequest
+from dsdbd.query import decode_schema
 from tests.live.cluster.test_older_copies import accept_loss
 from tests.live.cluster.test_older_copies import dsdb as run_dsdb
 from tests.live.daemons import Cluster, Daemon, request, wait_until
+from tests.live.digests import signed_request
 
 pytestmark = pytest.mark.slow
 # At this rate, background repair does not finish during a test.
@@ -86,6 +90,19 @@ def test_stale_replica_is_repaired_first_or_reported(cluster: Cluster) -> None:
     for read in ((count_by_influxql, stale, "m39"), (count_by_sql, stale, "m38"), (count_by_influxql, current, "m37")):
         wait_until(partial(is_complete, *read), "the replica is repaired", 60)
     wait_until(lambda: ["z"] in stale.rows("SHOW MEASUREMENTS", db="d"), "the new measurement is listed", 60)
+
+
+def test_stale_replica_repairs_itself_for_a_coordinator_of_an_earlier_version(cluster: Cluster) -> None:
+    stale, current, _ = start_stale_replica(cluster)
+    current.start()
+    shards = [row[0] for row in stale.rows("SHOW SHARDS") if row[1] == "d"]
+    read = encode(ReadRequest("schema", "d", "autogen", shards, names=["z"]))
+
+    def has_new_measurement(query_string: str) -> bool:
+        return "z" in decode_schema(signed_request(stale, "POST", f"/internal/read{query_string}", read).body)
+
+    assert not has_new_measurement("?repaired=1")
+    wait_until(lambda: has_new_measurement(""), "the owner repairs its replica", 60)
 
 
 def test_every_format_and_client_reports_a_stale_result(cluster: Cluster) -> None:
