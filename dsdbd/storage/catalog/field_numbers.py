@@ -91,8 +91,8 @@ class FieldNumbers:
         return self._fields[number // len(TYPES)]
 
     def of(self, measurement: str) -> Sequence[int]:
-        """Numbers of the fields of a measurement, in the order in which they came; not to be changed."""
-        return self._of.get(measurement, ())
+        """Return the field numbers of a measurement, oldest first, as a copy: writes to any shard can add more."""
+        return tuple(self._of.get(measurement, ()))
 
     def measurement(self, name: str) -> int:
         """Number of a measurement, which is added when it is new."""

@@ -93,7 +93,8 @@ class ShardSchema:
                     parts.append(backlog)
                 parts += head.existing_tables(name)
             if not measurement.deleted_from:
-                return MeasurementSummary(measurement.types, measurement.series.tags, _extents(parts))
+                # The caller reads the summary without the lock, while writes add fields and tags.
+                return MeasurementSummary(dict(measurement.types), frozenset(measurement.series.tags), _extents(parts))
         check_may_wait()
         series, fields = self.live_contents(name)
         if not series.any():
@@ -142,7 +143,7 @@ class ShardSchema:
             if measurement is None:
                 break
             if not measurement.deleted_from:
-                return measurement.series.mask(), measurement.types
+                return measurement.series.mask(), dict(measurement.types)
             state.sort_new_rows(name, READER_ROWS)
             shared, of_shared = state.shared_blocks(name)
             with state.lock:
