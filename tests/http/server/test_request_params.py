@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from yarl import URL
 
 from dsdbd.errors import RequestError
 from dsdbd.http.server.request_params import as_meant, check_encoding, epoch_problem
@@ -41,3 +42,8 @@ def test_an_unknown_epoch_is_reported() -> None:
         assert epoch_problem({"epoch": unit}) == ""
     assert epoch_problem({}) == ""
     assert epoch_problem({"epoch": "days"}).startswith('invalid epoch "days"')
+
+
+def test_the_first_value_of_a_repeated_parameter_counts() -> None:
+    query = URL("/query?db=a&epoch=S&db=b&epoch=ms").query
+    assert as_meant(query) == {"db": "a", "epoch": "s"}
