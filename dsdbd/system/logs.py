@@ -27,6 +27,8 @@ from dsdbd.text.typed_text import unquoted
 
 MAX_TEXT_CHARACTERS = 8_192
 """A longer text in a log line is truncated, so that no statement or body can fill the log."""
+_MAX_TRACEBACK_CHARACTERS = 65_536
+"""So much of a traceback is searched for passwords before it is shortened."""
 
 RECENT = RecentLog(MAX_RECENT_LOG_CHARS)
 """The last lines of this process as JSON, without those of requests, which would drive out all others."""
@@ -200,15 +202,21 @@ def _clean_value(value: object, *, lines: bool = False) -> object:
             return [_clean_value(item) for item in value]
         value = str(value)
     # Truncated first, to bound the work: a truncated password counts as a quote that is never closed.
-    text = redact(_truncate(value))
     if lines:
-        return text
+        return _without_middle(redact(_truncate(value, _MAX_TRACEBACK_CHARACTERS)))
+    text = redact(_truncate(value, MAX_TEXT_CHARACTERS))
     # A line break or an escape code in a logged text must not look like a line of its own on a terminal.
     text = text.rstrip()
     return text if text.isprintable() else _CONTROL.sub(lambda match: f"\\x{ord(match[0]):02x}", text)
 
 
-def _truncate(text: str) -> str:
-    if len(text) <= MAX_TEXT_CHARACTERS:
+def _without_middle(traceback: str) -> str:
+    """Shorten a traceback, but keep its end, which has the error."""
+    omitted, half = len(traceback) - MAX_TEXT_CHARACTERS, MAX_TEXT_CHARACTERS // 2
+    return traceback if omitted <= 0 else f"{traceback[:half]}… ({omitted} more characters) …{traceback[-half:]}"
+
+
+def _truncate(text: str, most: int) -> str:
+    if len(text) <= most:
         return text
-    return f"{text[:MAX_TEXT_CHARACTERS]}… ({len(text) - MAX_TEXT_CHARACTERS} more characters)"
+    return f"{text[:most]}… ({len(text) - most} more characters)"

@@ -192,3 +192,14 @@ def test_old_lines_make_room_for_new_ones() -> None:
 
 def test_the_configuration_knows_the_levels() -> None:
     assert table.SECTIONS["logging"].settings["level"].choices == tuple(LEVELS)
+
+
+def test_a_long_traceback_keeps_its_last_error() -> None:
+    stream = io.StringIO()
+    set_up_logging({}, stream)
+    error = ValueError("the last error: CREATE USER u WITH PASSWORD '" + "secret " * 1_000 + "'")
+    error.__cause__ = OSError("x " * MAX_TEXT_CHARACTERS)
+    get_logger("test").error("failed", exc_info=error)
+    text = str(lines_of(stream)[0]["exception"])
+    assert "ValueError: the last error" in text and "secret" not in text
+    assert len(text) < MAX_TEXT_CHARACTERS + 100
