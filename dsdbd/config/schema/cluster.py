@@ -106,7 +106,7 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
         integer(
             "max-select-point",
             0,
-            "Values one SELECT may read on a node. 0: no limit.",
+            "Values one SELECT may read on its coordinator, and in each request to another node. 0: no limit.",
             least=0,
             most=1_000_000_000_000,
             unit="values",

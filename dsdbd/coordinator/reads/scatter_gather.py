@@ -181,6 +181,10 @@ class ScatterGather:
             return await self._gather(part, part.places, _Failures(), cancelled)
         except (Unavailable, NotFound):
             raise
+        except DSDBError as error:
+            # Another step of the query can notice the cancellation first, and must report this error.
+            cancelled.cancel(error.message)
+            raise
         except BaseException:
             cancelled.cancel()
             raise

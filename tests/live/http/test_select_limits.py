@@ -2,6 +2,7 @@
 
 import pytest
 
+from dsdbd.limits import SLICE_ROWS
 from tests.live.daemons import Daemon
 
 SETTINGS = {"cluster": ["max-select-series = 3", "max-select-buckets = 4", "max-select-point = 20"]}
@@ -53,3 +54,14 @@ def one(node, statement):
 )
 def test_a_select_at_its_limits(node, statement, answer, repeated):
     assert one(node, statement) == answer, repeated
+
+
+def test_a_cluster_names_the_limit_that_a_later_page_exceeds(cluster):
+    weeks, rows = 8, SLICE_ROWS // 2
+    nodes = cluster.grow(2, settings={"cluster": [f"max-select-point = {SLICE_ROWS}"]})
+    nodes[0].rows("CREATE DATABASE d WITH REPLICATION 1")
+    for week in range(weeks):
+        lines = "\n".join(f"m,h=h{row % 20} v={row} {week * 168 * HOUR_S + row}" for row in range(rows))
+        assert nodes[0].write(lines, db="d", precision="s", timeout_s=60).status == 204
+    for node in nodes * 3:
+        assert "max-select-point limit" in one(node, "SELECT v FROM m")
