@@ -14,7 +14,7 @@ from dsdbd.cluster.rpc.message_codec import encode
 from dsdbd.coordinator.backup.snapshot import BackupSource, DigestsRequest
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.read_options import ReadOptions
-from dsdbd.coordinator.reads.scatter_gather import ReadRequest
+from dsdbd.coordinator.reads.scatter_gather import ReadRequest, WhenBehind
 from dsdbd.coordinator.services import Services
 from dsdbd.errors import ShardUnavailable
 from dsdbd.meta.state.meta_state import Shard
@@ -43,7 +43,7 @@ async def delete(services: Services, index: int) -> None:
 
 async def read(services: Services, index: int) -> None:
     request = ReadRequest("schema", "d", "p", [7], metadata_index=index)
-    await services.reader.serve(msgspec.msgpack.encode(request), Cancellation(ReadOptions()))
+    await services.reader.serve(msgspec.msgpack.encode(request), Cancellation(ReadOptions()), WhenBehind.READ)
 
 
 async def digests_for_a_backup(services: Services, index: int) -> None:

@@ -16,7 +16,7 @@ from dsdbd.cluster.local_node import LocalNode
 from dsdbd.cluster.rpc.message_codec import encode
 from dsdbd.coordinator.reads.cancellation import Cancellation
 from dsdbd.coordinator.reads.read_options import ReadOptions
-from dsdbd.coordinator.reads.scatter_gather import ReadRequest
+from dsdbd.coordinator.reads.scatter_gather import ReadRequest, WhenBehind
 from dsdbd.coordinator.services import Services
 from dsdbd.errors import ShardUnavailable
 from dsdbd.meta.state import DataNode, IncomingCopy, MetaState, Shard, lookups
@@ -107,7 +107,7 @@ def during(tmp_path: Path, act: Callable[[Moment], Awaitable[None]]) -> None:
 
 async def read(services: Services) -> None:
     await services.reader.serve(
-        msgspec.msgpack.encode(ReadRequest("schema", "d", "p", [7])), Cancellation(ReadOptions())
+        msgspec.msgpack.encode(ReadRequest("schema", "d", "p", [7])), Cancellation(ReadOptions()), WhenBehind.READ
     )
 
 

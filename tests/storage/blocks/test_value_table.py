@@ -74,5 +74,5 @@ def test_a_field_has_a_number_for_each_type() -> None:
     first = numbers.number("m", "v", FieldType.FLOAT)
     second = numbers.number("m", "v", FieldType.STRING)
     assert first != second and numbers.number("m", "v", FieldType.FLOAT) == first
-    assert numbers.field(second) == ("m", "v", FieldType.STRING) and numbers.of("m") == [first, second]
+    assert numbers.field(second) == ("m", "v", FieldType.STRING) and numbers.of("m") == (first, second)
     assert not numbers.of("n") and len(numbers) == 2
