@@ -262,8 +262,12 @@ def _first_types(points: Sequence[Points]) -> dict[str, dict[str, FieldType]]:
     return asked
 
 
-def has_mixed_types(points: Sequence[Points]) -> bool:
+async def has_mixed_types(points: Sequence[Points]) -> bool:
     """Return whether some field has values of several types in these points."""
+    return await run_or_offload(_column_count(points), _has_mixed_types, points)
+
+
+def _has_mixed_types(points: Sequence[Points]) -> bool:
     first = _first_types(points)
     return any(first[measurement][field_of(key)] is not kind for measurement, key, kind in columns_of(points))
 

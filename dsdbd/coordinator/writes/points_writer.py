@@ -277,7 +277,7 @@ class PointsWriter:
         is_quick = bool(points) and (type(points) is Samples or _has_few_columns(points))
         is_ready = is_quick and self._is_covered(points, policy, self._node.clock.now_ns())
         if not is_ready:
-            if is_all_or_nothing and await run_or_offload(count_rows(points), has_mixed_types, points):
+            if is_all_or_nothing and await has_mixed_types(points):
                 # A field's first type must be registered by the write that stores it, because other writes wait for it.
                 return policy, [], [DroppedPoints("a field has several types", count_rows(points))]
             if not keep_expired:

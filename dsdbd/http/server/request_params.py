@@ -22,11 +22,11 @@ _WORDS = frozenset(
 
 def as_meant(params: Mapping[str, str]) -> dict[str, str]:
     """The parameters, units, levels and switches among them in small letters and without blanks."""
-    meant = dict(params)
-    for name, value in list(meant.items()):  # ``dict`` has kept the first value of a repeated parameter.
+    meant = dict(params)  # This keeps the first value of a repeated parameter.
+    for name in params:
         word = name.lower()
         if word in _WORDS and (word == name or word not in params):
-            meant[word] = plain_text(value).strip().lower()
+            meant[word] = plain_text(meant[name]).strip().lower()
     return meant
 
 

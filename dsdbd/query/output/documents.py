@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from copy import copy
-from itertools import pairwise
+from itertools import chain, pairwise
 
 import msgspec
 import numpy as np
@@ -108,7 +108,7 @@ class JsonDocument:
         while len(first) < opening:
             first += next(pieces)
         self._rows += len(rows)
-        yield from self._hold_back_end(b",", _chain(first[opening:], pieces))
+        yield from self._hold_back_end(b",", chain([first[opening:]], pieces))
 
     def _hold_back_end(self, separator: bytes, pieces: Iterator[bytes]) -> Iterator[bytes]:
         """Hold back the end of the last series, because more rows may follow."""
@@ -160,11 +160,6 @@ def _rows_of_last_series(rows: SeriesRows | SeriesBlock) -> int:
     if isinstance(rows, SeriesRows) or rows.time_column is None:
         return _NEVER_PARTIAL
     return len(rows) - int(rows.starts[-1])
-
-
-def _chain(first: bytes, rest: Iterator[bytes]) -> Iterator[bytes]:
-    yield first
-    yield from rest
 
 
 class CsvDocument:
