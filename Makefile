@@ -14,7 +14,7 @@ help:            ## list the targets
 $(STAMP): pyproject.toml setup.py constraints.txt $(shell find dsdbd -name '*.pyx' -o -name '*.hpp')
 	$(PYTHON) -m venv --without-pip $(VENV)
 	$(PYTHON) -m pip --python $(BIN)/python install --quiet --constraint constraints.txt --editable '.[dev]'
-	$(BIN)/python -m compileall -q -j 0 dsdbd dsdb_cli
+	$(BIN)/python -m compileall -q -j 0 dsdbd dsdb_cli dsdb_tools
 	@touch $@
 
 # The new environment gets its packages from the pip that is there, so that nothing but Python, pip and make is needed.

@@ -16,11 +16,13 @@ from dsdbd.errors import DSDBError, StartError, UsageError
 from dsdbd.startup import allocators, command_line
 from dsdbd.startup.imports import quick_imports
 from dsdbd.system import service_manager
-from dsdbd.system.config_discovery import bucket_variables
+from dsdbd.system.interpreter import TOOLS_MODULE, module_command, module_environment
 from dsdbd.system.output import write_output
 from dsdbd.system.service_settings import lost_settings
 from dsdbd.system.signals import ignore_meaningless_signals
 from dsdbd.text.typed_text import typed_words
+
+_TOOL_COMMANDS = frozenset({"backup", "restore", "import", "report", "doctor"})
 
 
 def main() -> int:
@@ -28,19 +30,8 @@ def main() -> int:
     words = typed_words(sys.argv[1:])
     # SIGHUP reloads the configuration of a node, but the handler exists only once the node has started.
     ignore_meaningless_signals(and_hangup=not words or words[0] == "run" or words[0].startswith("-"))
-    if words[:1] in (["backup"], ["restore"]):
-        os.environ.update(bucket_variables(os.environ))
-        from dsdbd.backup import program
-
-        return program.main(words)
-    if words[:1] == ["import"]:
-        from dsdbd.offline import program as offline
-
-        return offline.main(words[1:])
-    if words[:1] in (["report"], ["doctor"]):
-        from dsdbd.diagnosis import program as diagnosis
-
-        return diagnosis.main(words)
+    if words and words[0] in _TOOL_COMMANDS:
+        os.execve(sys.executable, [*module_command(TOOLS_MODULE), *words], module_environment())  # noqa: S606
     exit_code = _obey(words)
     if threading.active_count() > 1:
         # The interpreter would wait for a long query or the replay of a log. All acknowledged points are on the disk.

@@ -1,4 +1,4 @@
-"""Recognizes the directories of a DSDB node by their file names. ``dsdbd.offline`` reads them."""
+"""Recognizes the directories of a DSDB node by their file names. ``dsdb_tools.offline`` reads them."""
 
 from __future__ import annotations
 

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING
 import structlog
 from msgspec.structs import replace
 
-from dsdb_cli.dispatch import find_daemon
 from dsdbd.config.values import format_duration
 from dsdbd.errors import DSDBError, MetaRefused, StartError
 from dsdbd.meta.commands import RecordBackup
@@ -25,6 +24,7 @@ from dsdbd.meta.state.backups import Candidate, may_begin
 from dsdbd.model.timestamps import format_rfc3339nano
 from dsdbd.system.clock import until_beat_s
 from dsdbd.system.directories import refuse_unmounted
+from dsdbd.system.interpreter import TOOLS_MODULE, module_command, module_environment
 from dsdbd.text.bucket_address import is_bucket, parse_bucket
 
 if TYPE_CHECKING:
@@ -130,7 +130,7 @@ class Backups:
                 words += ["-after", format_rfc3339nano(good_ns)]
             async with self._open_api() as path:
                 code, report = await _run(
-                    [str(find_daemon()), "backup", "-host", str(path), *words, settings.destination]
+                    [*module_command(TOOLS_MODULE), "backup", "-host", str(path), *words, settings.destination]
                 )
         except DSDBError as error:
             code, report = 1, error.message
@@ -154,7 +154,11 @@ def _require_directory(path: Path) -> None:
 async def _run(words: list[str]) -> tuple[int, str]:
     """The exit code of a program and the end of what it reports; it ends when this is cancelled."""
     process = await asyncio.create_subprocess_exec(
-        *words, stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.DEVNULL, stderr=asyncio.subprocess.PIPE
+        *words,
+        env=module_environment(),
+        stdin=asyncio.subprocess.DEVNULL,
+        stdout=asyncio.subprocess.DEVNULL,
+        stderr=asyncio.subprocess.PIPE,
     )
     assert process.stderr is not None
     report = b""

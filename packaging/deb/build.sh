@@ -73,12 +73,12 @@ copy_program() {
     local source=$work/source built=$work/built
     mkdir "$source"
     tar --create --directory="$repository" --exclude=__pycache__ --exclude='*.so' --exclude='*.cpp' \
-        README.md pyproject.toml setup.py dsdbd dsdb_cli | tar --extract --directory="$source"
+        README.md pyproject.toml setup.py dsdbd dsdb_cli dsdb_tools | tar --extract --directory="$source"
     "${pip[@]}" --disable-pip-version-check install --quiet --no-compile --no-deps --no-warn-script-location \
         --root-user-action=ignore --target "$built" "$source"
     compgen -G "$built/dsdbd/model/line_protocol/compiled.*.so" >/dev/null ||
         fail "the reader of line protocol was not built; it needs a C++ compiler and the headers of $PYTHON (g++, python3-dev)"
-    cp -R "$built/dsdbd" "$built/dsdb_cli" "$library"
+    cp -R "$built/dsdbd" "$built/dsdb_cli" "$built/dsdb_tools" "$library"
     # Bytecode with hashes instead of times: the package must not depend on the time of the build.
     "$PYTHON" -m compileall -q -j 0 --invalidation-mode unchecked-hash -s "$stage" "$library"
 }
@@ -91,7 +91,7 @@ check_bundle() {
     "$PYTHON" -ISB - "$library" <<'PYTHON_END'
 import ast, importlib, pathlib, pkgutil, sys, zoneinfo
 sys.path.insert(0, sys.argv[1])
-for root in ("dsdbd", "dsdb_cli"):
+for root in ("dsdbd", "dsdb_cli", "dsdb_tools"):
     for module in pkgutil.walk_packages([f"{sys.argv[1]}/{root}"], root + "."):
         if not module.name.endswith("__main__"):
             importlib.import_module(module.name)

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
-from dsdbd.backup.client import BackupClient
-from dsdbd.backup.create import Backup
-from dsdbd.backup.flags import parse_backup
+from dsdb_tools.backup.client import BackupClient
+from dsdb_tools.backup.create import Backup
+from dsdb_tools.backup.flags import parse_backup
 from dsdbd.replication.transfer.messages import new_digest
 
 if TYPE_CHECKING:

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from dsdb_cli.errors import EXIT_INTERRUPTED, RequestRefused, ShellError
-from dsdbd.backup import program
-from dsdbd.backup.files.local import LocalFiles
+from dsdb_tools.backup import program
+from dsdb_tools.backup.files.local import LocalFiles
 from tests.backup.stand_in_node import back_up
 
 if TYPE_CHECKING:

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from dsdb_cli.errors import ShellError
-from dsdbd.backup.directory import PENDING, BackupDirectory
-from dsdbd.backup.files.local import LocalFiles
+from dsdb_tools.backup.directory import PENDING, BackupDirectory
+from dsdb_tools.backup.files.local import LocalFiles
 from dsdbd.coordinator.backup.manifest import (
     FileRecord,
 )

@@ -9,7 +9,7 @@ import pytest
 from dsdb_cli.dispatch import Program, choose_program
 from dsdb_cli.errors import ShellError, UsageError
 from dsdb_cli.shell.options import SHELL_FLAGS
-from dsdbd.backup.flags import (
+from dsdb_tools.backup.flags import (
     BACKUP_FLAGS,
     BACKUP_USAGE,
     RESTORE_FLAGS,

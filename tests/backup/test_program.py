@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from dsdbd.backup.program import run
+from dsdb_tools.backup.program import run
 
 
 def test_a_name_does_not_command_the_terminal(capsys: pytest.CaptureFixture[str]) -> None:

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 import msgspec
 import pytest
 
-from dsdbd.backup.directory import BackupDirectory
-from dsdbd.backup.files.local import LocalFiles
-from dsdbd.backup.flags import parse_restore
-from dsdbd.backup.retention import BackupAge, outdated
-from dsdbd.backup.verify import choose_backup
+from dsdb_tools.backup.directory import BackupDirectory
+from dsdb_tools.backup.files.local import LocalFiles
+from dsdb_tools.backup.flags import parse_restore
+from dsdb_tools.backup.retention import BackupAge, outdated
+from dsdb_tools.backup.verify import choose_backup
 from dsdbd.coordinator.backup.manifest import FORMAT, FileRecord, Manifest, Scope, ShardRecord
 
 if TYPE_CHECKING:

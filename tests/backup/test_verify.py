@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from dsdb_cli.errors import ShellError
-from dsdbd.backup.flags import parse_restore
-from dsdbd.backup.verify import list_backups, open_directory
+from dsdb_tools.backup.flags import parse_restore
+from dsdb_tools.backup.verify import list_backups, open_directory
 
 
 @pytest.mark.parametrize("name", ["20260101T000000Z.manifest", "data/home/autogen/1/000000001-000000001.tsm"])

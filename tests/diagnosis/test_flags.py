@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from dsdb_cli.errors import UsageError
-from dsdbd.diagnosis.flags import parse_doctor, parse_report
+from dsdb_tools.diagnosis.flags import parse_doctor, parse_report
 
 
 def test_flags_may_stand_before_and_behind_the_file() -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from dsdbd.diagnosis.machine import FileSystem, file_system, machine_facts
+from dsdbd.diagnostics.host import FileSystem, file_system, machine_facts
 
 _MOUNTS = """\
 22 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw

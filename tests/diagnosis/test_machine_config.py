@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from dsdb_tools.diagnosis.machine_config import machine_config
 from dsdbd.config import Flags
-from dsdbd.diagnosis.machine_config import machine_config
 
 
 def test_the_variables_and_options_of_the_service_count(tmp_path: Path) -> None:

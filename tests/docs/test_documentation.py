@@ -14,8 +14,8 @@ from dsdb_cli.commands.node_options import NODE_COMMANDS, NODE_FLAGS
 from dsdb_cli.server.options import SERVER_FLAGS
 from dsdb_cli.shell.help_texts import HELP
 from dsdb_cli.shell.options import SHELL_FLAGS
+from dsdb_tools.diagnosis.flags import DOCTOR_FLAGS, REPORT_FLAGS
 from dsdbd import errors
-from dsdbd.diagnosis.flags import DOCTOR_FLAGS, REPORT_FLAGS
 from dsdbd.errors import DSDBError, StartError, UsageError
 from dsdbd.startup import command_line
 from tests.docs import limits_page, log_page
@@ -227,6 +227,6 @@ def test_every_benchmark_program_is_described() -> None:
 
 def test_every_file_of_the_repository_that_a_page_names_exists() -> None:
     pages = "\n".join(path.read_text(encoding="utf-8") for path in PAGES)
-    paths = set(re.findall(r"`((?:dsdbd|dsdb_cli|tests|etc|\.ci)/[\w./-]+)`", pages))
+    paths = set(re.findall(r"`((?:dsdbd|dsdb_cli|dsdb_tools|tests|etc|\.ci)/[\w./-]+)`", pages))
     assert len(paths) > 20
     assert [path for path in paths if not (REPOSITORY / path).exists()] == []

@@ -26,13 +26,8 @@ for _module in pkgutil.walk_packages(dsdbd.__path__, "dsdbd."):
     if not _module.name.endswith("__main__"):
         importlib.import_module(_module.name)
 
-# Without errors that tests define, because workers differ in these, and without those of the backup tool, which are
-# never in an HTTP answer.
-KINDS = {
-    kind
-    for kind in classes(DSDBError)
-    if kind.__module__.startswith("dsdbd.") and not kind.__module__.startswith("dsdbd.backup.")
-}
+# Only the daemon's errors can appear in an HTTP response.
+KINDS = {kind for kind in classes(DSDBError) if kind.__module__.startswith("dsdbd.")}
 
 
 @pytest.mark.parametrize("kind", sorted(KINDS, key=lambda kind: kind.__name__))

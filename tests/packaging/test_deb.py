@@ -56,7 +56,7 @@ def test_the_package_holds_only_files_that_run(members: dict[str, tarfile.TarInf
     unwanted = re.compile(r"(^|/)tests/|/RECORD$|direct_url\.json$|\.pyx$|\.pxd$|\.h$|arrow_flight")
     assert [name for name in library if unwanted.search(name)] == []
     sources = {name for name in library if name.endswith(".py")}
-    for root in ("dsdbd", "dsdb_cli"):
+    for root in ("dsdbd", "dsdb_cli", "dsdb_tools"):
         own = {str(path.relative_to(REPOSITORY)) for path in (REPOSITORY / root).rglob("*.py")}
         assert own == {name for name in sources if name.startswith(root + "/")}
     page = {str(path.relative_to(REPOSITORY)) for path in (REPOSITORY / "dsdbd/http/page/files").rglob("*.*")}

@@ -47,8 +47,9 @@ print(json.dumps(sorted(sys.modules)))
             "dsdbd.node",
             {
                 "cryptography",
-                "dsdbd.backup",
-                "dsdbd.diagnosis",
+                "dsdb_cli",
+                "dsdb_tools",
+                "dsdbd.diagnostics",
                 "duckdb",
                 "google.protobuf",
                 "jwt",

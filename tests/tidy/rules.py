@@ -8,7 +8,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-PRODUCT_MODULES = ("dsdbd/**/*.py", "dsdb_cli/**/*.py", "client/**/*.py")
+PRODUCT_MODULES = ("dsdbd/**/*.py", "dsdb_cli/**/*.py", "dsdb_tools/**/*.py", "client/**/*.py")
 MAX_FUNCTION_LINES = 60
 
 # Modules without input and output: they get the time, random numbers and data as arguments.
@@ -24,7 +24,7 @@ PURE_MODULES = (
     "dsdbd/query/plan/*.py",
     "dsdbd/query/paging/*.py",
     "dsdbd/query/output/documents.py",
-    "dsdbd/backup/flags.py",
+    "dsdb_tools/backup/flags.py",
     "dsdbd/coordinator/backup/manifest.py",
     "dsdbd/coordinator/backup/restore_plan.py",
     "dsdbd/coordinator/writes/shard_mapper.py",
@@ -69,7 +69,7 @@ def tracked_files(root: Path) -> list[Path]:
         listed = subprocess.run(["git", "ls-files", "-z"], cwd=root, capture_output=True, check=True).stdout
         paths = [root / name for name in listed.decode().split("\0") if name]
     else:
-        folders = ("dsdbd", "dsdb_cli", "client", "tests", "docs", "etc", "packaging", ".ci")
+        folders = ("dsdbd", "dsdb_cli", "dsdb_tools", "client", "tests", "docs", "etc", "packaging", ".ci")
         paths = [path for name in folders for path in (root / name).rglob("*") if "__pycache__" not in path.parts]
         paths += root.iterdir()
     return [path for path in paths if path.is_file()]

@@ -59,7 +59,7 @@ def _by_code() -> dict[str, type[DSDBError]]:
 
 
 def _is_of_the_daemon(found: type[DSDBError]) -> bool:
-    return found.__module__.startswith("dsdbd.") and not found.__module__.startswith("dsdbd.backup.")
+    return found.__module__.startswith("dsdbd.")
 
 
 class UnknownRoute(Unavailable):

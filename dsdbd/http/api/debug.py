@@ -86,7 +86,7 @@ class DebugPages:
 
 def _node_files(config: Config) -> dict[str, str]:
     # Not loaded at the start, which is to be fast.
-    from dsdbd.diagnosis.report.node_files import node_files
+    from dsdbd.diagnostics.node_files import node_files
 
     return node_files(config, RECENT.lines())
 

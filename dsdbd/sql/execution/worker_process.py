@@ -8,7 +8,6 @@ import shutil
 import signal
 import socket
 import subprocess
-import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -17,6 +16,7 @@ import msgspec
 from dsdbd.limits import MAX_SQL_ROW_BYTES, SQL_WORKER_BUFFER_BYTES
 from dsdbd.sql import protocol
 from dsdbd.sql.answer import SqlError
+from dsdbd.system.interpreter import module_command, module_environment
 from dsdbd.system.memory import private_memory_bytes
 from dsdbd.version import VERSION
 
@@ -49,7 +49,7 @@ class WorkerProcess:
             arguments = [VERSION, str(theirs.fileno()), str(os.getpid()), setup.temp_dir, *map(str, hidden)]
             try:
                 self._process = subprocess.Popen(  # noqa: S603 - a fixed program
-                    [sys.executable, *_interpreter_options(), "-m", "dsdbd.sql.worker", *arguments],
+                    [*module_command("dsdbd.sql.worker"), *arguments],
                     stdin=subprocess.DEVNULL,
                     pass_fds=[theirs.fileno()],
                     env=_environment(setup.temp_dir),
@@ -138,18 +138,8 @@ class WorkerProcess:
         )
 
 
-def _interpreter_options() -> list[str]:
-    """Return the daemon's own restrictions. With them, the Debian package ignores the system's Python packages."""
-    flags = {"-S": sys.flags.no_site, "-s": sys.flags.no_user_site, "-B": sys.flags.dont_write_bytecode}
-    return ["-P", *(option for option, is_set in flags.items() if is_set)]
-
-
 def _environment(temp_dir: str) -> dict[str, str]:
-    ignored = (*_PRIVATE_VARIABLES, "PYTHON") if sys.flags.ignore_environment else _PRIVATE_VARIABLES
-    inherited = {name: value for name, value in os.environ.items() if not name.startswith(ignored)}
-    return inherited | {
-        # The worker has to import the same code as the daemon.
-        "PYTHONPATH": os.pathsep.join(str(Path(entry).absolute()) for entry in sys.path),
+    return module_environment(hidden_prefixes=_PRIVATE_VARIABLES) | {
         "TMPDIR": temp_dir,
         # By default the allocators retain freed memory, which would count against the limit.
         "ARROW_DEFAULT_MEMORY_POOL": "system",

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from dsdb_cli.errors import ShellError
-from dsdbd.backup.files.aws_settings import AwsSettings, resolve_settings
+from dsdb_tools.backup.files.aws_settings import AwsSettings, resolve_settings
 from dsdbd.text.bucket_address import parse_bucket
 
 if TYPE_CHECKING:

@@ -12,12 +12,12 @@ import pytest
 from msgspec.structs import replace
 
 from dsdb_cli.errors import ShellError
-from dsdbd.backup import program
-from dsdbd.backup.directory import BackupDirectory
-from dsdbd.backup.files import leases
-from dsdbd.backup.files.destination import open_destination
-from dsdbd.backup.flags import parse_restore
-from dsdbd.backup.verify import open_backup
+from dsdb_tools.backup import program
+from dsdb_tools.backup.directory import BackupDirectory
+from dsdb_tools.backup.files import leases
+from dsdb_tools.backup.files.destination import open_destination
+from dsdb_tools.backup.flags import parse_restore
+from dsdb_tools.backup.verify import open_backup
 from dsdbd.coordinator.backup.manifest import FileRecord
 from dsdbd.errors import NotFound
 from tests.backup.manifests import manifest, shard
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
 
-    from dsdbd.backup.files.backup_files import BackupFiles
+    from dsdb_tools.backup.files.backup_files import BackupFiles
 
 pytestmark = pytest.mark.slow
 
@@ -189,7 +189,7 @@ def test_the_lease_of_another_host_protects_until_it_expires(
 READER = """
 import sys
 from pathlib import Path
-from dsdbd.backup.files.local import LocalFiles
+from dsdb_tools.backup.files.local import LocalFiles
 with LocalFiles(Path(sys.argv[1])).protect("meta.00"):
     print("reading", flush=True)
     sys.stdin.read()

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING
 import pytest
 
 from dsdb_cli.errors import ShellError
-from dsdbd.backup.files.destination import open_destination
+from dsdb_tools.backup.files.destination import open_destination
 from tests.helpers.buckets import ENVIRONMENT
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from dsdbd.backup.files.backup_files import BackupFiles
+    from dsdb_tools.backup.files.backup_files import BackupFiles
 
 
 class Rejecting(BaseHTTPRequestHandler):

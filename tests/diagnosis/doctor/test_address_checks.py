@@ -6,10 +6,10 @@ import os
 import socket
 from pathlib import Path
 
+from dsdb_tools.diagnosis.doctor.address_checks import BindAddress, bind_addresses, port_findings
+from dsdb_tools.diagnosis.doctor.findings import Finding, Urgency
+from dsdb_tools.diagnosis.processes import listening_sockets, node_process, visible_processes
 from dsdbd.config import load_config
-from dsdbd.diagnosis.doctor.address_checks import BindAddress, bind_addresses, port_findings
-from dsdbd.diagnosis.doctor.findings import Finding, Urgency
-from dsdbd.diagnosis.processes import listening_sockets, node_process, visible_processes
 
 
 def found(address: str, *, is_udp: bool = False, setting: str = "[http] bind-address") -> Finding:

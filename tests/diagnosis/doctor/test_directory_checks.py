@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from dsdbd.diagnosis.doctor.directory_checks import directory_findings
-from dsdbd.diagnosis.doctor.findings import Finding, Urgency
-from dsdbd.diagnosis.processes import Account, account_of
+from dsdb_tools.diagnosis.doctor.directory_checks import directory_findings
+from dsdb_tools.diagnosis.doctor.findings import Finding, Urgency
+from dsdb_tools.diagnosis.processes import Account, account_of
 
 OTHER = Account(12_345, "dsdb", frozenset({12_345}))
 

@@ -6,7 +6,7 @@ from email.utils import formatdate
 
 import pytest
 
-from dsdbd.diagnosis.doctor.peer_checks import clocks_apart_s
+from dsdb_tools.diagnosis.doctor.peer_checks import clocks_apart_s
 
 NOW_S = 1_800_000_000
 

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from dsdbd.diagnosis.report.literals import without_literals
+from dsdb_tools.diagnosis.report.literals import without_literals
 from dsdbd.text.redaction import redact
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from dsdbd.diagnosis.report.log_file import last_lines
+from dsdb_tools.diagnosis.report.log_file import last_lines
 from dsdbd.limits import MAX_RECENT_LOG_CHARS
 
 

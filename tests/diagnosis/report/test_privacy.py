@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from dsdbd.diagnosis.report.privacy import Pseudonyms, clean_file, without_secrets
+from dsdb_tools.diagnosis.report.privacy import Pseudonyms, clean_file, without_secrets
 from dsdbd.text.redaction import REDACTED
 
 

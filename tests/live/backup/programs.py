@@ -7,7 +7,7 @@ import io
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from dsdbd.backup import program
+from dsdb_tools.backup import program
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any
 import pyarrow.parquet as pq
 import pytest
 
-from dsdbd.backup.client import BackupClient
-from dsdbd.backup.create import Backup
-from dsdbd.backup.flags import parse_backup, parse_restore
-from dsdbd.backup.restore import Restore
+from dsdb_tools.backup.client import BackupClient
+from dsdb_tools.backup.create import Backup
+from dsdb_tools.backup.flags import parse_backup, parse_restore
+from dsdb_tools.backup.restore import Restore
 from tests.live.backup.programs import must_run, run
 from tests.live.daemons import Cluster, Daemon, wait_until
 from tests.live.preloaded import DSDBD

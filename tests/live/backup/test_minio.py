@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from dsdbd.backup.files.destination import open_destination
+from dsdb_tools.backup.files.destination import open_destination
 from tests.helpers.buckets import ENVIRONMENT
 from tests.helpers.certificates import make_certificate
 from tests.live.backup.programs import must_run, run

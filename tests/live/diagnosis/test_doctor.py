@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from dsdb_tools.diagnosis import program
+from dsdb_tools.diagnosis.machine_config import machine_config
 from dsdbd.config import Flags
-from dsdbd.diagnosis import program
-from dsdbd.diagnosis.machine_config import machine_config
 from tests.live.daemons import Cluster, Daemon, free_port
 from tests.live.preloaded import DSDBD
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from dsdbd.diagnosis import program
+from dsdb_tools.diagnosis import program
 from tests.helpers.certificates import make_certificate
 from tests.live.daemons import Cluster, Daemon, free_port, request, wait_until
 

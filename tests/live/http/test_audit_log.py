@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from dsdbd.backup import program as backup_program
-from dsdbd.diagnosis import program as report_program
+from dsdb_tools.backup import program as backup_program
+from dsdb_tools.diagnosis import program as report_program
 from tests.live.daemons import request
 from tests.live.diagnosis.test_report import files_of
 

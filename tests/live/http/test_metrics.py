@@ -12,7 +12,7 @@ import pytest
 from prometheus_client.openmetrics.parser import text_string_to_metric_families as parse_openmetrics
 from prometheus_client.parser import text_string_to_metric_families
 
-from dsdbd.backup import program
+from dsdb_tools.backup import program
 from tests.docs.markdown import first_cells, named, part
 from tests.docs.readme import REPOSITORY
 from tests.helpers.certificates import make_certificate

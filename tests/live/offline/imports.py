@@ -6,8 +6,8 @@ import contextlib
 import io
 from typing import TYPE_CHECKING, Any
 
+from dsdb_tools.offline import program
 from dsdbd.meta.identity import FORMAT, load_identity
-from dsdbd.offline import program
 from tests.live.daemons import wait_until
 
 if TYPE_CHECKING:

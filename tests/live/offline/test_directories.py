@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from dsdbd.diagnosis import program as diagnosis
-from dsdbd.offline import shard_reader
+from dsdb_tools.diagnosis import program as diagnosis
+from dsdb_tools.offline import shard_reader
 from dsdbd.storage import StoreSettings
 from tests.live.backup.programs import run
 from tests.live.daemons import Cluster

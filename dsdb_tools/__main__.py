@@ -1,0 +1,34 @@
+"""Runs the tool that the first argument selects."""
+
+from __future__ import annotations
+
+import os
+import sys
+
+from dsdbd.system.config_discovery import bucket_variables
+from dsdbd.system.signals import ignore_meaningless_signals
+
+
+def main(arguments: list[str]) -> int:
+    """Run a tool and return its exit code. Only the selected tool is imported, which keeps startup fast."""
+    ignore_meaningless_signals(and_hangup=False)
+    match arguments:
+        case ["backup" | "restore", *_]:
+            os.environ.update(bucket_variables(os.environ))
+            from dsdb_tools.backup import program as backup
+
+            return backup.main(arguments)
+        case ["import", *flags]:
+            from dsdb_tools.offline import program as offline
+
+            return offline.main(flags)
+        case ["report" | "doctor", *_]:
+            from dsdb_tools.diagnosis import program as diagnosis
+
+            return diagnosis.main(arguments)
+    sys.stderr.write("usage: dsdbd backup|restore|import|report|doctor [flags]\n")
+    return 2
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,428 @@
+"""`dsdb backup`: copies the shards of a running cluster, verifies every copy, and writes the manifest last."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import time
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, NamedTuple
+
+import pyarrow.parquet as pq
+from msgspec.structs import replace
+
+from dsdb_cli.errors import BadAnswer, ConnectionFailed, RequestRefused, ShellError
+from dsdb_tools.backup.directory import BackupDirectory, Removal, manifest_name
+from dsdb_tools.backup.files.destination import open_destination
+from dsdb_tools.backup.retention import BackupAge, expendable, newest_whole
+from dsdb_tools.backup.shard import open_shard, paths_of
+from dsdbd.cluster.load.rate_limiter import RateLimiter
+from dsdbd.coordinator.backup.manifest import (
+    FORMAT,
+    Contents,
+    FileRecord,
+    Manifest,
+    OpenedShard,
+    ShardEntry,
+    ShardRecord,
+    differing,
+    grid_digests,
+)
+from dsdbd.errors import CorruptData, NoLeader, NotFound
+from dsdbd.storage.path_names import escape_name
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from dsdb_tools.backup.client import BackupClient
+    from dsdb_tools.backup.flags import BackupOptions
+    from dsdbd.coordinator.backup.manifest import ListedFile
+
+_TRIES = 3
+"""Attempts to copy a shard; each opens the shard again, perhaps at another owner."""
+
+
+class _FileIdentity(NamedTuple):
+    """Distinguishes a segment file from all others of a cluster.
+
+    The name alone would not do: after a restart an owner uses the names of deleted files again.
+    """
+
+    uuid: str
+    shard: int
+    measurement: str
+    name: str
+    size_bytes: int
+    rows: int
+    modified_ns: int
+
+
+class Backup:
+    """One run of `dsdb backup`; ``report`` receives each line of its progress."""
+
+    def __init__(self, options: BackupOptions, client: BackupClient, report: Callable[[str], None]) -> None:
+        self._options = options
+        self._client = client
+        self._report = report
+        self._directory = BackupDirectory(open_destination(options.destination))
+        self._number = 0
+        self._stored: dict[_FileIdentity, FileRecord] = {}
+        self._earlier: dict[int, ShardRecord] = {}
+        """Each shard in the newest backup that has it."""
+        self._rate = RateLimiter(options.rate_bytes)
+        self._copied_files = 0
+        self._copied_bytes = 0
+        self._has_made_room = False
+
+    def run(self) -> None:
+        """Make the backup. Raises ShellError, CorruptData, OSError; a failed backup leaves the directory as it was.
+
+        The exception is a full destination, which loses the backups that this one would have outdated.
+        A crash leaves files without a manifest, which the next backup removes.
+        """
+        scope = self._options.scope
+        parameters = {"database": scope.database, "retention": scope.retention, "shard": scope.shard}
+        contents = self._contents({**parameters, "stale": "true" if self._options.stale else ""})
+        if self._options.after_ns is not None:
+            self._require_backup_of(self._options.after_ns)
+        with self._directory.files.locked():
+            shards = self._write_making_room(contents)
+            if self._options.keep:
+                self._report_removal(self._directory.remove_outdated(self._options.keep, self._options.every_ns))
+        self._tell_node()
+        self._summarize(shards)
+
+    def _write_making_room(self, contents: Contents) -> list[ShardRecord]:
+        """Write the backup. If the destination is full, apply retention early and retry."""
+        files, keep = self._directory.files, self._options.keep
+        while True:
+            try:
+                return self._write(contents)
+            except (OSError, ShellError) as error:
+                if not (keep and files.is_full(error)):
+                    raise
+                if obstacle := self._make_room(contents):
+                    cause = error.message if isinstance(error, ShellError) else f"{files.place} is full"
+                    raise ShellError(f"{cause}; {obstacle}") from error
+
+    def _write(self, contents: Contents) -> list[ShardRecord]:
+        self._number = self._directory.begin()
+        self._stored, self._earlier, self._copied_files, self._copied_bytes = {}, {}, 0, 0
+        self._read_earlier_manifests(contents.cluster_id)
+        try:
+            shards = self._copy_shards(contents.shards)
+            self._finish(contents, shards)
+        except BaseException:
+            self._discard()
+            raise
+        return shards
+
+    def _make_room(self, contents: Contents) -> str:
+        """Remove the backups that this backup would outdate; return the reason if none can be removed."""
+        options, ages = self._options, self._directory.ages()
+        planned = BackupAge(options.scope, contents.taken_ns, options.since_ns is None)
+        numbers = expendable(ages, planned, options.keep, options.every_ns)
+        last = newest_whole(ages, options.scope)
+        if last is None or not numbers:
+            if last is not None and any(number < last and age.scope == options.scope for number, age in ages.items()):
+                return "retention keeps all remaining backups: add space, or lower -keep ([backup] keep)"
+            return "retention never removes the last backup: add space, or use a larger destination"
+        if damage := self._first_damage(last):
+            return f"older backups are kept, because the newest one is not intact: {damage}; add space"
+        removal = self._directory.remove(numbers)
+        if not removal.removed:
+            return f"{_names(removal.in_use)} cannot be removed during a restore or verification: retry afterwards"
+        self._report(f"{self._directory.files.place} is full: removed {_names(removal.removed)} early, and retrying")
+        self._has_made_room = True
+        return ""
+
+    def _first_damage(self, number: int) -> str:
+        """Check the files of a backup; return the first problem, or an empty string."""
+        files, shards = self._directory.files, self._directory.read(number).shards
+        if files.keeps_content:
+            sizes = files.sizes()
+            lost = (one.path for shard in shards for one in shard.files if sizes.get(one.path) != one.size_bytes)
+            return next((f"{files.shown(path)} is missing or truncated" for path in lost), "")
+        for shard in shards:
+            with files.near(paths_of(shard)) as near:
+                if damages := self._directory.damages(shard, near):
+                    return damages[0]
+        return ""
+
+    def _report_removal(self, removal: Removal) -> None:
+        if removal.removed:
+            self._report(f"removed older backups but the newest {self._options.keep}: {_names(removal.removed)}")
+        if removal.in_use:
+            self._report(f"kept until a later backup, because a restore is reading them: {_names(removal.in_use)}")
+
+    def _require_backup_of(self, after_ns: int) -> None:
+        """Raise ShellError where the place has lost its backups, as the mount point of a missing disk has."""
+        numbers = self._directory.numbers()
+        if not numbers or self._directory.read(numbers[-1]).taken_ns < after_ns:
+            place, moment = self._directory.files.place, datetime.fromtimestamp(after_ns // 10**9, UTC)
+            raise ShellError(
+                f"{place} does not hold the backup of {moment:%Y-%m-%dT%H:%M:%SZ}: mount its disk, the same for every "
+                f"node; on a new one take the first backup yourself, dsdb backup {place}"
+            )
+
+    def _discard(self) -> None:
+        """Remove what a failed backup has copied, as far as its place can still be used."""
+        try:
+            if self._directory.files.is_locked():
+                self._directory.discard(self._number)
+            copied = "what was copied is removed"
+        except (OSError, ShellError):
+            copied = "the next one removes what was copied"
+        earlier = "the remaining" if self._has_made_room else "earlier"
+        self._report(f"no backup was made: {copied}, {earlier} backups are as they were")
+
+    def _contents(self, parameters: dict[str, object]) -> Contents:
+        """The cluster's metadata and its shards. Raises as BackupClient does."""
+        try:
+            contents = self._client.call("GET", "/cluster/backup", Contents, parameters)
+        except RequestRefused as error:
+            if error.error_code != NoLeader.code:
+                raise
+            raise RequestRefused(
+                error.status,
+                f"{error.message}; with -stale a backup takes the metadata as {self._client.url} knows them",
+            ) from error
+        if self._options.stale:
+            self._report(
+                f"metadata are taken as {self._client.url} knows them: databases, users and shards that others made a "
+                "moment ago may be missing"
+            )
+        return contents
+
+    def _finish(self, contents: Contents, shards: list[ShardRecord]) -> None:
+        """Write the manifest. Raises ShellError where the backup would hold nothing."""
+        scope = self._options.scope
+        if not any(file.rows for shard in shards for file in shard.files):
+            holder = f"database {scope.database}" if scope.database else "the cluster"
+            raise ShellError(f"there is nothing to back up: {holder} holds no points")
+        manifest = Manifest(
+            FORMAT,
+            contents.cluster_id,
+            contents.version,
+            contents.taken_ns,
+            scope,
+            self._options.since_ns,
+            contents.databases,
+            contents.users,
+            shards,
+            self._options.stale,
+        )
+        self._report(f"backing up metastore to {self._directory.shown(self._number)}")
+        self._directory.finish(self._number, manifest)
+
+    def _tell_node(self) -> None:
+        """Let the node show when its last backup ended; one of version 0.1.0 cannot, and the backup is good anyway."""
+        with contextlib.suppress(ConnectionFailed, BadAnswer, RequestRefused):
+            self._client.send("POST", "/cluster/backup", {})
+
+    def _read_earlier_manifests(self, cluster_id: str) -> None:
+        """Note the files that earlier backups hold; with -full all files are copied, also those."""
+        sizes = self._directory.files.sizes()
+        for number in self._directory.numbers():
+            manifest = self._directory.read(number)
+            if manifest.cluster_id != cluster_id:
+                raise ShellError(
+                    f"{self._directory.files.place} holds backups of cluster {manifest.cluster_id}, this is cluster "
+                    f"{cluster_id}: give another directory"
+                )
+            for shard in manifest.shards:
+                self._earlier[shard.id] = shard
+                for file in shard.files:
+                    if file.path and sizes.get(file.path) == file.size_bytes and not self._options.full:
+                        self._stored[_identity_of(shard, file)] = file
+
+    def _copy_shards(self, shards: list[ShardEntry]) -> list[ShardRecord]:
+        records: list[ShardRecord] = []
+        policy = ""
+        for entry in shards:
+            if entry.policy != policy:
+                policy = entry.policy
+                self._report(f"backing up rp={policy}{self._since()}")
+            name = self._directory.shard_directory(entry, self._number)
+            self._report(
+                f"backing up db={entry.database} rp={policy} shard={entry.id} to {self._directory.files.shown(name)}"
+                f"{self._since()}"
+            )
+            record = self._back_up_shard(entry, name)
+            if record is not None:
+                records.append(record)
+        return records
+
+    def _since(self) -> str:
+        if self._options.since_ns is None:
+            return ""
+        moment = datetime.fromtimestamp(self._options.since_ns // 10**9, UTC)
+        return f" since {moment:%Y-%m-%d %H:%M:%S} +0000 UTC"
+
+    # --- one shard
+
+    def _back_up_shard(self, entry: ShardEntry, name: str) -> ShardRecord | None:
+        """Copy and verify one shard, with further tries; its directory exists only when the shard has a new file.
+
+        None where the shard expired or was dropped since the backup began, unless the backup is of this shard.
+        A file of an earlier backup may have the identity of another one, when the shard left a node and came back.
+        Then the digests differ from the owner's, and the next try copies all files of the shard.
+        """
+        resource = f"/cluster/backup/shards/{entry.id}"
+        earlier = self._earlier.get(entry.id)
+        tries = 0
+        while True:
+            tries += 1
+            try:
+                opened = self._client.call(
+                    "POST", resource, OpenedShard, {"prefer": 0 if earlier is None else earlier.owner}
+                )
+            except RequestRefused as error:
+                if (error.status, error.error_code) != (404, NotFound.code) or self._options.scope.shard:
+                    raise
+                self._report(f"shard {entry.id} was dropped meanwhile; left out")
+                return None
+            try:
+                record = self._copy_shard(entry, opened, name)
+                self._verify(record)
+            except (CorruptData, ConnectionFailed, BadAnswer, RequestRefused) as error:
+                self._directory.files.remove_tree(name)
+                if tries == _TRIES or (isinstance(error, RequestRefused) and error.status not in (404, 503, 504)):
+                    raise
+                self._report(f"copying shard {entry.id} again: {error.message.splitlines()[0]}")
+                self._stored = {identity: file for identity, file in self._stored.items() if identity.shard != entry.id}
+            else:
+                break
+        if not opened.clean:
+            self._report(
+                f"shard {entry.id}: no majority of its owners answers; data node {opened.owner} was copied as it is"
+            )
+        return record
+
+    def _copy_shard(self, entry: ShardEntry, opened: OpenedShard, name: str) -> ShardRecord:
+        lease: dict[str, object] = {"owner": opened.owner, "token": opened.token}
+        try:
+            files = [self._copy_file(entry, opened, index, name) for index, _ in enumerate(opened.files)]
+        finally:
+            self._release(f"/cluster/backup/shards/{entry.id}", lease)
+        return ShardRecord(
+            entry.id,
+            entry.database,
+            entry.policy,
+            entry.start_ns,
+            entry.end_ns,
+            opened.owner,
+            opened.uuid,
+            opened.clean,
+            files,
+            opened.tombstones,
+            opened.digests,
+        )
+
+    def _release(self, resource: str, lease: dict[str, object]) -> None:
+        """End the lease on the owner's files; where that fails the lease expires by itself."""
+        try:
+            self._client.send("DELETE", resource, lease)
+        except (ConnectionFailed, BadAnswer, RequestRefused) as error:
+            self._report(f"the owner keeps files for another minute: {error.message.splitlines()[0]}")
+
+    def _copy_file(self, entry: ShardEntry, opened: OpenedShard, index: int, name: str) -> FileRecord:
+        file = opened.files[index]
+        known = self._stored.get(_FileIdentity(opened.uuid, entry.id, *_listed(file)))
+        if known is not None:
+            # Checked only after the lease on the owner's files: a lease expires while nothing is downloaded.
+            return known
+        path, sha256 = f"{name}/{escape_name(file.measurement)}/{file.name}", ""
+        if self._options.since_ns is not None and file.modified_ns < self._options.since_ns:
+            path = ""
+        else:
+            parameters: dict[str, object] = {"owner": opened.owner, "token": opened.token}
+            sha256 = self._download(f"/cluster/backup/shards/{entry.id}/files/{index}", parameters, file, path)
+            self._copied_files += 1
+            self._copied_bytes += file.size_bytes
+        return FileRecord(file.measurement, file.name, path, file.size_bytes, file.rows, sha256, file.modified_ns)
+
+    def _download(self, resource: str, parameters: dict[str, object], file: ListedFile, path: str) -> str:
+        """Store an owner's file at ``path``, durably; returns its SHA-256."""
+        digest = hashlib.sha256()
+        with self._directory.files.create(path) as target:
+
+            def write(piece: bytes) -> None:
+                digest.update(piece)
+                target.write(piece)
+                time.sleep(self._rate.wait_s(len(piece), time.monotonic()))
+
+            self._client.download(resource, parameters, file.size_bytes, write)
+        return digest.hexdigest()
+
+    # --- checks
+
+    def _verify(self, record: ShardRecord) -> None:
+        """Read all files of a shard, new or of an earlier backup, and compare their points' digests with the owner's.
+
+        A shard that is as in an earlier backup is left to a place that keeps its content by itself, and to the next
+        backup that is not quick. That one also reads the old files of the others. Raises CorruptData.
+        """
+        files, is_quick = self._directory.files, self._options.is_quick
+        if (is_quick or files.keeps_content) and _is_unchanged(record, self._earlier.get(record.id)):
+            return
+        read = record
+        if is_quick:
+            own = f"{self._directory.shard_directory(record, self._number)}/"
+            read = replace(record, files=[file for file in record.files if file.path.startswith(own)])
+        with files.near(paths_of(read)) as near:
+            if damages := self._directory.damages(read, near):
+                raise CorruptData("\n".join(damages))
+            for file in read.files:
+                if file.path and (rows := pq.read_metadata(near[file.path]).num_rows) != file.rows:
+                    raise CorruptData(f"{files.shown(file.path)} has {rows} rows, its owner says {file.rows}")
+            if is_quick or not record.whole:
+                return
+            with open_shard(near, record) as replica:
+                digests = grid_digests(replica.digests())
+        if record.digests is None:
+            self._report(
+                f"shard {record.id} is being written to; its files are checked, but not compared with its owner"
+            )
+        elif differences := differing(record.digests, digests):
+            raise CorruptData(
+                f"the copied files of shard {record.id} do not hold the points that data node {record.owner} says: "
+                f"measurement {differences[0]} differs"
+                + (f", and {len(differences) - 1} more" if len(differences) > 1 else "")
+            )
+
+    def _summarize(self, shards: list[ShardRecord]) -> None:
+        files = [file for shard in shards for file in shard.files if file.path]
+        rows, size_bytes = sum(file.rows for file in files), sum(file.size_bytes for file in files)
+        self._report(
+            f"verified {len(shards)} shards: {len(files)} files, {rows} rows, {size_bytes} bytes; copied now "
+            f"{self._copied_files} files, {self._copied_bytes} bytes"
+        )
+        missing = [file for shard in shards for file in shard.files if not file.path]
+        if missing:
+            self._report(
+                f"{len(missing)} files with {sum(file.rows for file in missing)} rows were written before the time of "
+                f"-since and are not in {self._directory.files.place}: restore an earlier backup first"
+            )
+        self._report("backup complete")
+
+
+def _names(numbers: list[int]) -> str:
+    return ", ".join(map(manifest_name, numbers))
+
+
+def _identity_of(shard: ShardRecord, file: FileRecord) -> _FileIdentity:
+    return _FileIdentity(shard.uuid, shard.id, *_listed(file))
+
+
+def _listed(file: FileRecord | ListedFile) -> tuple[str, str, int, int, int]:
+    return file.measurement, file.name, file.size_bytes, file.rows, file.modified_ns
+
+
+def _is_unchanged(record: ShardRecord, earlier: ShardRecord | None) -> bool:
+    """Whether a shard has the files, deletions and points that were read when an earlier backup was made."""
+    return (
+        earlier is not None
+        and earlier.digests is not None
+        and (earlier.files, earlier.tombstones, earlier.digests) == (record.files, record.tombstones, record.digests)
+    )

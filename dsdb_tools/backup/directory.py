@@ -1,0 +1,204 @@
+"""The backups of one place: a manifest ``meta.NN`` for each, and directories with segment files.
+
+``meta.NN`` is written last. The files of an interrupted backup have its number, and the next backup removes them. It
+also completes an interrupted removal of an old backup, whose manifest is ``meta.NN.pending``.
+
+A reader protects a manifest first and then checks that it exists. Retention renames a manifest first and then checks
+that it is unprotected. Whichever order these steps take, the reader either keeps all files or never starts.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import re
+from typing import TYPE_CHECKING, NamedTuple
+
+from dsdb_tools.backup.retention import BackupAge, age_of, outdated, referenced_paths
+from dsdbd.coordinator.backup.manifest import decode_manifest, encode_manifest, number_of
+from dsdbd.errors import CorruptData, NotFound
+from dsdbd.storage.path_names import escape_name
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator, Mapping
+    from pathlib import Path
+
+    from dsdb_tools.backup.files.backup_files import BackupFiles
+    from dsdbd.coordinator.backup.manifest import FileRecord, Manifest, ShardEntry, ShardRecord
+
+PENDING = ".pending"
+_SHARD_DIRECTORY = re.compile(r".+\.[0-9]{5,20}\.([0-9]{2,6})(\.pending)?")
+"""Version 0.1.0 wrote to directories that end in ``.pending`` until a shard was complete."""
+_PENDING_MANIFEST = re.compile(r"meta\.[0-9]{2,6}\.pending")
+_PIECE_BYTES = 1 << 20
+
+
+class Removal(NamedTuple):
+    """The numbers of the outdated backups that were removed, and of those that remain because they are being read."""
+
+    removed: list[int]
+    in_use: list[int]
+
+
+class BackupDirectory:
+    """The backups in ``files``. Methods raise OSError, and ShellError where a bucket cannot be used."""
+
+    def __init__(self, files: BackupFiles) -> None:
+        self.files = files
+
+    def numbers(self) -> list[int]:
+        """Numbers of the backups, oldest first."""
+        return sorted(number for name in self.files.names() if (number := number_of(name)) is not None)
+
+    def shown(self, number: int) -> str:
+        """The manifest of a backup in messages."""
+        return self.files.shown(manifest_name(number))
+
+    def read(self, number: int) -> Manifest:
+        """The manifest of a backup. Raises NotFound, CorruptData."""
+        return self._read(manifest_name(number))
+
+    def _read(self, name: str) -> Manifest:
+        try:
+            return decode_manifest(self.files.read(name))
+        except FileNotFoundError:
+            raise NotFound(f"there is no backup {self.files.shown(name)}") from None
+        except CorruptData as error:
+            raise CorruptData(f"{self.files.shown(name)} is not the manifest of a backup: {error.message}") from error
+
+    def newest(self) -> int:
+        """The number of the newest backup. Raises NotFound."""
+        numbers = self.numbers()
+        if not numbers:
+            raise NotFound(f"{self.files.place} holds no backup: there is no file meta.00")
+        return numbers[-1]
+
+    def begin(self) -> int:
+        """Remove the files of an interrupted backup; returns the number of the next one. Raises CorruptData."""
+        self._remove_pending()
+        numbers = self.numbers()
+        number = numbers[-1] + 1 if numbers else 0
+        self._remove_shards(lambda own, is_pending: is_pending or own >= number)
+        return number
+
+    def _remove_shards(self, is_left: Callable[[int, bool], bool]) -> None:
+        for name in self.files.names():
+            found = _SHARD_DIRECTORY.fullmatch(name)
+            if found is not None and is_left(int(found[1]), found[2] is not None):
+                self.files.remove_tree(name)
+
+    def shard_directory(self, shard: ShardEntry | ShardRecord, number: int) -> str:
+        """Name of the directory with the segment files that backup ``number`` copied of a shard."""
+        database, policy = escape_name(shard.database), escape_name(shard.policy)
+        return f"{database[:100]}.{policy[:100]}.{shard.id:05d}.{number:02d}"
+
+    def finish(self, number: int, manifest: Manifest) -> None:
+        """Write the manifest, which completes the backup; durable on return.
+
+        It holds hashes of passwords, so only the user who runs the backup may read it.
+        """
+        self.files.write(manifest_name(number), encode_manifest(manifest))
+
+    def ages(self) -> dict[int, BackupAge]:
+        """Return what retention needs to know about each backup. Raises CorruptData."""
+        return {number: age_of(self.read(number)) for number in self.numbers()}
+
+    @contextlib.contextmanager
+    def protect(self, numbers: Iterable[int]) -> Iterator[str]:
+        """Keep retention from removing backups during the block; yields the reason if that is not possible.
+
+        The caller must check afterwards that the backups still exist.
+        """
+        with contextlib.ExitStack() as stack:
+            problems = [stack.enter_context(self.files.protect(manifest_name(number))) for number in numbers]
+            yield next(filter(None, problems), "")
+
+    def remove_outdated(self, keep: int, every_ns: int = 0) -> Removal:
+        """Remove the backups that ``outdated`` selects.
+
+        Raises CorruptData, before anything is removed, if a manifest cannot be read.
+        """
+        return self.remove(outdated(self.ages(), keep, every_ns))
+
+    def remove(self, numbers: list[int]) -> Removal:
+        """Remove backups unless they are being read. Files that another backup references are kept.
+
+        After a crash the manifests end in ``.pending`` and are no longer backups; the next backup removes their files.
+        """
+        protected = self.files.protected({name: name for name in map(manifest_name, numbers)})
+        in_use = [number for number in numbers if manifest_name(number) in protected]
+        removed = [number for number in numbers if number not in in_use]
+        for number in removed:
+            self.files.rename(manifest_name(number), manifest_name(number) + PENDING)
+        self._remove_pending()
+        return Removal(removed, in_use)
+
+    def _remove_pending(self) -> None:
+        """Remove the files that only unprotected pending manifests reference, and then these manifests.
+
+        A manifest may exist under both names, because a bucket renames by copying. Its files are kept in that case.
+        """
+        pending = {name.removesuffix(PENDING): name for name in self.files.names() if _PENDING_MANIFEST.fullmatch(name)}
+        if not pending:
+            return
+        in_use = [pending.pop(name) for name in self.files.protected(pending)]
+        referenced = referenced_paths(map(self._read, [*map(manifest_name, self.numbers()), *in_use]))
+        for manifest in sorted(pending.values()):
+            paths = referenced_paths([self._read(manifest)]) - referenced
+            self.files.remove(sorted(path for path in paths if _is_inside(path)))
+            self.files.remove([manifest])
+
+    def discard(self, number: int) -> None:
+        """Remove the files of an unfinished backup, its manifest first if that exists already.
+
+        A crash in between leaves files without a manifest, never a manifest without its files.
+        """
+        self.files.remove([manifest_name(number)])
+        self._remove_shards(lambda own, _: own == number)
+
+    def damages(self, shard: ShardRecord, near: Mapping[str, Path]) -> list[str]:
+        """Read the files of a shard from end to end; a sentence for each that is missing or not as in the manifest.
+
+        ``near``: where they are on this machine.
+        """
+        found = (self._damage(file, near[file.path]) for file in shard.files if file.path)
+        return [damage for damage in found if damage]
+
+    def _damage(self, file: FileRecord, path: Path) -> str:
+        shown = self.files.shown(file.path)
+        try:
+            size_bytes, sha256 = checksum(path)
+        except FileNotFoundError:
+            return f"{shown} is missing, though the backup's manifest names it"
+        if (size_bytes, sha256) == (file.size_bytes, file.sha256):
+            return ""
+        return (
+            f"{shown} is damaged: it has {size_bytes} bytes and the SHA-256 {sha256}, by the manifest "
+            f"{file.size_bytes} bytes and {file.sha256}"
+        )
+
+
+def manifest_name(number: int) -> str:
+    """The name of a manifest: ``meta.NN``."""
+    return f"meta.{number:02d}"
+
+
+def _is_inside(path: str) -> bool:
+    """Whether a manifest may have a file removed: only one of a shard's directory."""
+    parts = path.split("/")
+    return ".." not in parts and _SHARD_DIRECTORY.fullmatch(parts[0]) is not None
+
+
+def checksum(path: Path) -> tuple[int, str]:
+    """Size and SHA-256 of a file as it is on the disk. Raises OSError."""
+    digest = hashlib.sha256()
+    size_bytes = 0
+    with path.open("rb") as file:
+        # Ask the system to read from the disk: its memory would hide a write that went wrong.
+        if hasattr(os, "posix_fadvise"):
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        while piece := file.read(_PIECE_BYTES):
+            digest.update(piece)
+            size_bytes += len(piece)
+    return size_bytes, digest.hexdigest()

@@ -1,0 +1,268 @@
+"""A path in a bucket with backups, by the protocol of S3."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import secrets
+import tempfile
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from pyarrow import fs
+
+from dsdb_cli.errors import ShellError
+from dsdb_tools.backup.files import leases
+from dsdb_tools.backup.files.aws_settings import resolve_settings
+from dsdb_tools.backup.files.backup_files import BackupFiles, name_file_in_errors
+from dsdb_tools.backup.files.s3_errors import S3Error, parse_error
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator, Mapping
+    from contextlib import AbstractContextManager
+    from typing import BinaryIO
+
+    from dsdbd.text.bucket_address import BucketAddress
+
+_LOCK = "writing."
+"""Prefix of the lease that a backup holds; a random number follows."""
+_TIMEOUT_S = 60.0
+_PIECE_BYTES = 1 << 20
+_ERROR_BYTES = 16_384
+"""The library reads an error response into the buffer of the requested range, so the range must be large enough."""
+
+
+class BucketFull(ShellError):
+    """The service has no space left, or the bucket has reached its quota."""
+
+
+class BucketFiles(BackupFiles):
+    """The objects below a path of a bucket. The service makes each object appear whole or not at all.
+
+    The S3 library finds the credentials as AWS tools do; ``aws_settings`` resolves the other settings.
+    """
+
+    keeps_content = True
+
+    def __init__(self, address: BucketAddress) -> None:
+        super().__init__(str(address))
+        self._root = f"{address.bucket}/{address.path}".rstrip("/")
+        self._lock = ""
+        self._settings = settings = resolve_settings(address, os.environ)
+        with self._explained():
+            self._system = fs.S3FileSystem(
+                region=settings.region or None,
+                scheme=settings.scheme or None,
+                endpoint_override=settings.endpoint or None,
+                tls_ca_file_path=settings.ca_bundle or None,
+                request_timeout=_TIMEOUT_S,
+                # What is not sent yet would be held in memory without a limit.
+                background_writes=False,
+            )
+
+    def names(self) -> list[str]:
+        """Names at the top."""
+        return [info.base_name for info in self._listed("")]
+
+    def sizes(self) -> dict[str, int]:
+        """Size of every file in a directory."""
+        files = (info for info in self._listed("", recursive=True) if info.type is fs.FileType.File)
+        sizes = {info.path[len(self._root) + 1 :]: info.size for info in files}
+        return {path: size_bytes for path, size_bytes in sizes.items() if "/" in path}
+
+    def read(self, path: str) -> bytes:
+        """The content of a small file."""
+        with self._explained(path), self._system.open_input_stream(self._at(path)) as source:
+            return bytes(source.read())
+
+    def write(self, path: str, content: bytes) -> None:
+        """Write a small file."""
+        with self.create(path) as target:
+            target.write(content)
+
+    @contextlib.contextmanager
+    def create(self, path: str) -> Iterator[BinaryIO]:
+        """As for all places. Raises ShellError where another backup has taken the lock."""
+        if not self.is_locked():
+            raise ShellError(
+                f"another backup has begun to write to {self.place}, because this one stood still for more than "
+                f"{leases.EXPIRY_S / 60:.0f} minutes: run it again"
+            )
+        with self._explained():
+            target: Any = self._system.open_output_stream(self._at(path))
+            try:
+                yield target
+                target.close()
+            except BaseException:
+                # Closing stores what was written so far, and without it the memory of the process keeps it.
+                with contextlib.suppress(OSError):
+                    target.close()
+                with contextlib.suppress(OSError):
+                    self._system.delete_file(self._at(path))
+                raise
+
+    def rename(self, path: str, new_path: str) -> None:
+        """Rename a file at the top."""
+        # Not ``move``: it would report the failure of the directory marker that ``_deleting`` ignores.
+        with self._explained(path):
+            self._system.copy_file(self._at(path), self._at(new_path))
+        self.remove([path])
+
+    def remove(self, paths: Iterable[str]) -> None:
+        """Remove files and directories that become empty."""
+        directories = set()
+        for path in paths:
+            with self._deleting(path):
+                self._system.delete_file(self._at(path))
+            if "/" in path:
+                directories.add(path.split("/", 1)[0])
+        for name in sorted(directories):
+            if not any(info.type is fs.FileType.File for info in self._listed(name, recursive=True)):
+                self.remove_tree(name)
+
+    def remove_tree(self, name: str) -> None:
+        """Remove a directory at the top."""
+        with self._deleting(name):
+            self._system.delete_dir(self._at(name))
+
+    @contextlib.contextmanager
+    def _deleting(self, path: str) -> Iterator[None]:
+        """Ignore a missing object, and a full bucket's rejection of the directory marker that follows a deletion."""
+        with self._explained(path), contextlib.suppress(FileNotFoundError):
+            try:
+                yield
+            except OSError as error:
+                failure = parse_error(str(error))
+                if not (failure.is_full and failure.operation == "PutObject"):
+                    raise
+
+    @contextlib.contextmanager
+    def near(self, paths: Iterable[str]) -> Iterator[Mapping[str, Path]]:
+        """Copies of the files, for which this machine needs the space."""
+        # Not /tmp, which may be memory.
+        parent = os.environ.get("TMPDIR") or ("/var/tmp" if Path("/var/tmp").is_dir() else None)  # noqa: S108
+        with tempfile.TemporaryDirectory(prefix="dsdb-bucket-", dir=parent) as scratch:
+            copies = {path: Path(scratch) / str(number) for number, path in enumerate(paths)}
+            for path, copy in copies.items():
+                with contextlib.suppress(FileNotFoundError):
+                    self._fetch(path, copy)
+            yield copies
+
+    def _fetch(self, path: str, copy: Path) -> None:
+        with (
+            self._explained(path),
+            self._system.open_input_stream(self._at(path)) as source,
+            name_file_in_errors(copy),
+            copy.open("wb") as target,
+        ):
+            while piece := source.read(_PIECE_BYTES):
+                target.write(piece)
+
+    @contextlib.contextmanager
+    def locked(self) -> Iterator[None]:
+        """As for all places. Two that begin at the same moment may both be refused, never both admitted.
+
+        Each writes its own lock first and then looks for others, and the service lists what was written before. The
+        clock of the service alone decides how old a lock is. Its holder renews it, and looks for it before it writes a
+        file, because another may take over from a program that stood still.
+        """
+        lock = _LOCK + secrets.token_hex(8)
+        with self._lease(lock):
+            if self._current_leases(lock, lambda name: name.startswith(_LOCK)):
+                raise ShellError(f"another backup is being written to {self.place}; wait for it to end")
+            self._lock = lock
+            try:
+                yield
+            finally:
+                self._lock = ""
+
+    def is_locked(self) -> bool:
+        """Whether no other backup has taken the lock from this one."""
+        return not self._lock or self._info(self._lock).type is fs.FileType.File
+
+    @contextlib.contextmanager
+    def protect(self, name: str) -> Iterator[str]:
+        """Write a lease, which requires write access to the bucket."""
+        with contextlib.ExitStack() as stack:
+            problem = ""
+            try:
+                stack.enter_context(self._lease(leases.reader_lease(name)))
+            except ShellError as error:
+                problem = error.message
+            yield problem
+
+    def protected(self, names: Mapping[str, str]) -> set[str]:
+        """Return the files that have a current lease."""
+        current = map(leases.parse_reader_lease, self._current_leases(self._lock, leases.parse_reader_lease))
+        return {lease[0] for lease in current if lease is not None} & names.keys()
+
+    def is_full(self, error: BaseException) -> bool:
+        """Return whether the service has rejected an object for lack of space."""
+        return isinstance(error, BucketFull)
+
+    def _lease(self, name: str) -> AbstractContextManager[None]:
+        return leases.held(lambda: self.write(name, b""), lambda: self.remove([name]))
+
+    def _current_leases(self, lock: str, is_wanted: Callable[[str], object]) -> list[str]:
+        """Return the wanted leases that have not expired, and remove the others. ``lock`` gives the service's time."""
+        renewed = {info.base_name: info.mtime for info in self._listed("")}
+        if lock not in renewed:
+            raise ShellError(f"this backup has lost its lock on {self.place}: run it again")
+        wanted = [name for name in renewed if name != lock and is_wanted(name)]
+        expired = [name for name in wanted if (renewed[lock] - renewed[name]).total_seconds() >= leases.EXPIRY_S]
+        self.remove(expired)
+        return [name for name in wanted if name not in expired]
+
+    # --- the service
+
+    def _at(self, path: str) -> str:
+        return f"{self._root}/{path}" if path else self._root
+
+    def _info(self, path: str) -> Any:
+        with self._explained(path):
+            return self._system.get_file_info(self._at(path))
+
+    def _listed(self, path: str, *, recursive: bool = False) -> list[Any]:
+        # ``allow_not_found`` would also hide that the bucket does not exist.
+        with contextlib.suppress(FileNotFoundError), self._explained():
+            return list(self._system.get_file_info(fs.FileSelector(self._at(path), recursive=recursive)))
+        return []
+
+    @contextlib.contextmanager
+    def _explained(self, path: str = "") -> Iterator[None]:
+        """Raise an error of the service as a ShellError with its reason; ``path`` is the object concerned."""
+        try:
+            yield
+        except OSError as error:
+            if error.errno is not None:
+                raise
+            failure = parse_error(str(error))
+            if failure.lacks_reason:
+                failure = self._failure_of_listing() or (path and self._failure_of_get(path)) or failure
+            kind = BucketFull if failure.is_full else ShellError
+            raise kind(f"{self.place}: {failure.explain(self._settings.endpoint)}") from error
+
+    def _failure_of_listing(self) -> S3Error | None:
+        """Return the error of a listing, which has a reason if the credentials, the region or the account are wrong."""
+        try:
+            self._system.get_file_info(fs.FileSelector(self._root, allow_not_found=True))
+        except OSError as error:
+            return parse_error(str(error))
+        return None
+
+    def _failure_of_get(self, path: str) -> S3Error | None:
+        """Repeat a failed request for an object as a GET, whose error response contains the reason.
+
+        The library cannot always parse that response, because it pads it with the old contents of its buffer.
+        """
+        from pyarrow import ArrowInvalid, dataset
+
+        # A fragment of known size is the only way to make the library send a GET without a HEAD before it.
+        fragment = dataset.ParquetFileFormat().make_fragment(self._at(path), self._system, file_size=_ERROR_BYTES)
+        try:
+            fragment.ensure_complete_metadata()
+        except (OSError, ArrowInvalid) as error:
+            failure = parse_error(str(error))
+            if failure.operation and failure.code != "NoSuchKey" and not failure.lacks_reason:
+                return failure
+        return None

@@ -1,0 +1,95 @@
+"""Entry point of `dsdb backup` and `dsdb restore`: parses the flags, runs the command, prints progress and errors."""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from dsdb_cli.errors import run_program
+from dsdb_cli.terminal import shown_lines
+from dsdb_tools.backup.client import BackupClient
+from dsdb_tools.backup.create import Backup
+from dsdb_tools.backup.flags import BACKUP_USAGE, RESTORE_USAGE, parse_backup, parse_restore
+from dsdb_tools.backup.restore import Restore
+from dsdb_tools.backup.verify import list_backups, verify_backup
+from dsdbd.system.accounts import become_service_in
+from dsdbd.system.directories import refusal
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+_NICENESS = 10
+
+
+def run(words: Sequence[str], environ: Mapping[str, str]) -> int:
+    """Run ``backup`` or ``restore`` with the words after it; the exit code is 0, 1 after an error, 2 for wrong flags.
+
+    The report goes to standard error, as in InfluxDB 1.x.
+    """
+    program, words = words[0], words[1:]
+    command = _run_backup if program == "backup" else _run_restore
+    return run_program(program, lambda: command(words, environ), "a file of the backup")
+
+
+def _run_backup(words: Sequence[str], environ: Mapping[str, str]) -> int:
+    options = parse_backup(words, environ)
+    if options is None:
+        sys.stdout.write(BACKUP_USAGE)
+        return 0
+    # Scheduled backups could not read the files that root adds to their directory.
+    become_service_in(options.destination)
+    client = BackupClient(options.server, _report)
+    try:
+        Backup(options, client, _report).run()
+    except OSError as error:
+        explained = refusal(error, [Path(options.destination)])
+        if explained is None:
+            raise
+        raise explained from error
+    finally:
+        client.close()
+    return 0
+
+
+def _run_restore(words: Sequence[str], environ: Mapping[str, str]) -> int:
+    options = parse_restore(words, environ)
+    if options is None:
+        sys.stdout.write(RESTORE_USAGE)
+        return 0
+    become_service_in(options.destination)
+    if options.lists:
+        list_backups(options, _print)
+        return 0
+    if options.verifies:
+        verify_backup(options, _report)
+        return 0
+    client = BackupClient(options.server, _report)
+    try:
+        Restore(options, client, _report).run()
+    finally:
+        client.close()
+    return 0
+
+
+def _print(line: str) -> None:
+    sys.stdout.write(f"{shown_lines(line)}\n")
+
+
+def _report(line: str) -> None:
+    sys.stderr.write(f"{time.strftime('%Y/%m/%d %H:%M:%S')} {shown_lines(line)}\n")
+    sys.stderr.flush()
+
+
+def main(words: Sequence[str]) -> int:
+    """Run the words of the command line with this process's environment.
+
+    Checking the copied files takes a core, so a node on the same machine gets the processor first. A backup that is
+    told to end removes what it has copied, as after Ctrl-C, and its lock.
+    """
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    os.nice(_NICENESS)
+    return run(words, os.environ)

@@ -1,0 +1,222 @@
+"""`dsdb restore`: checks a backup's files, writes their rows into a running cluster, and verifies the result."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from typing import TYPE_CHECKING, NamedTuple
+
+import msgspec
+
+from dsdb_cli.errors import ShellError
+from dsdb_tools.backup.moment import databases_at, parts_at
+from dsdb_tools.backup.shard import open_stored, paths_of
+from dsdb_tools.backup.verify import checked_digests, open_backup, open_directory
+from dsdbd.coordinator.backup.manifest import DatabaseEntry, add_digests, differing
+from dsdbd.coordinator.backup.restore_plan import Compared, Preparation, Prepared
+from dsdbd.errors import CorruptData
+from dsdbd.model.columns import Batch
+from dsdbd.model.encoding.batch_codec import encode_batch
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from dsdb_tools.backup.client import BackupClient
+    from dsdb_tools.backup.flags import RestoreOptions
+    from dsdb_tools.backup.moment import Moment, ShardPart
+    from dsdbd.coordinator.backup.manifest import Digests, ShardRecord
+    from dsdbd.storage.shard.replica import Replica
+
+_SETTLE_S = 30.0
+"""Time for repair to bring missed rows to all owners, before rows count as missing."""
+_POLL_S = 1.0
+
+
+class _Drop(msgspec.Struct):
+    reason: str
+    count: int
+
+
+class _WriteResult(msgspec.Struct):
+    dropped: list[_Drop]
+
+
+class _PolicyDigests(msgspec.Struct):
+    digests: dict[str, str]
+
+
+class _EncodedRows(NamedTuple):
+    """Some rows of one measurement, encoded for one request."""
+
+    row_count: int
+    body: bytes
+
+
+class Restore:
+    """One run of `dsdb restore`; ``report`` receives each line of its progress."""
+
+    def __init__(self, options: RestoreOptions, client: BackupClient, report: Callable[[str], None]) -> None:
+        self._options = options
+        self._client = client
+        self._report = report
+        self._directory = open_directory(options)
+        self._dropped: dict[str, int] = defaultdict(int)
+        self._rows = 0
+
+    def run(self) -> None:
+        """Restore. Raises ShellError, CorruptData, NotFound, OSError; rows that were stored before an error stay.
+
+        Running an interrupted restore again completes it.
+        """
+        with open_backup(self._directory, self._options, self._report) as moment:
+            self._restore(moment)
+
+    def _restore(self, moment: Moment) -> None:
+        options = self._options
+        parts = parts_at(moment, options.scope, options.at_ns)
+        shards = [part.record for part in parts]
+        if not any(file.rows for shard in shards for file in shard.files if file.path):
+            raise ShellError(f"{self._directory.shown(moment.number)} holds no points there; nothing was restored")
+        self._check_files(shards)
+        self._prepare(moment, shards)
+        self._report(f"Restoring from backup {self._pattern()}")
+        sent: dict[tuple[str, str], list[Digests]] = defaultdict(list)
+        try:
+            for part in parts:
+                target = self._target(part.record)
+                sent[target].append(self._send_shard(part, target))
+        except BaseException:
+            self._report(
+                f"{self._rows} rows were restored so far; they stay, and running the same restore again adds the rest"
+            )
+            raise
+        for reason, count in self._dropped.items():
+            self._report(f"{count} rows were not stored: {reason}")
+        compared = [self._verify(target, add_digests(digests), parts) for target, digests in sent.items()]
+        files = sum(1 for shard in shards for file in shard.files if file.path)
+        self._report(f"restored {len(shards)} shards: {files} files, {self._rows} rows")
+        dropped = sum(self._dropped.values())
+        if dropped == self._rows:
+            raise ShellError("no row was stored")
+        missing = sum(policy.missing for policy in compared) - dropped
+        deleted = sum(policy.deleted for policy in compared)
+        if missing > 0:
+            raise ShellError(f"{missing} of {self._rows} rows are not in the cluster; run the same restore again")
+        if deleted:
+            raise ShellError(
+                f"{deleted} of {self._rows} rows stay deleted, because this cluster deleted them after they were "
+                "written. Restore under a new name with -newdb to have them back."
+            )
+        self._report("restore complete")
+
+    # --- before the rows
+
+    def _check_files(self, shards: list[ShardRecord]) -> None:
+        """Read every file. Raises CorruptData that names all missing and damaged ones."""
+        problems = []
+        for shard in shards:
+            with self._directory.files.near(paths_of(shard)) as near:
+                problems += self._directory.damages(shard, near)
+        if problems:
+            raise CorruptData("\n".join([*problems, "nothing was restored"]))
+        missing = sum(1 for shard in shards for file in shard.files if not file.path)
+        if missing:
+            self._report(
+                f"{missing} files of earlier times are not in this backup, which was made with -since: restore an "
+                "earlier backup, too"
+            )
+
+    def _prepare(self, moment: Moment, shards: list[ShardRecord]) -> None:
+        """Create the databases, policies, queries and users that the cluster does not have."""
+        scope = self._options.scope
+        policies = {shard.policy for shard in shards} if scope.shard else {scope.retention} - {""}
+        databases = [
+            DatabaseEntry(
+                database.name,
+                [policy for policy in database.policies if not policies or policy.name in policies],
+                [] if policies else database.continuous_queries,
+            )
+            for database in databases_at(moment)
+            if scope.database in ("", database.name)
+        ]
+        preparation = Preparation(databases, [] if scope.database else moment.earlier.users, self._options.new_database)
+        prepared = self._client.call("POST", "/cluster/restore", Prepared, body=msgspec.json.encode(preparation))
+        for item in prepared.made:
+            self._report(f"created {item}")
+        for sentence in prepared.kept:
+            self._report(sentence)
+        if self._options.new_database and any(database.continuous_queries for database in databases):
+            self._report("continuous queries name databases, so they are not restored under a new name")
+
+    def _pattern(self) -> str:
+        scope = self._options.scope
+        return f"{self._directory.files.place}/" + ".".join(
+            part for part in (scope.database, scope.retention, "*") if part
+        )
+
+    def _target(self, shard: ShardRecord) -> tuple[str, str]:
+        return self._options.new_database or shard.database, shard.policy
+
+    # --- rows
+
+    def _send_shard(self, part: ShardPart, target: tuple[str, str]) -> Digests:
+        """Send the rows of a shard; returns the digests of all its points."""
+        shard = part.record
+        self._report(f"restoring db={target[0]} rp={target[1]} shard={shard.id}")
+        with open_stored(self._directory.files, shard) as replica:
+            digests = checked_digests(replica, shard)
+            for name in sorted(digests):
+                for rows in _encoded_rows(replica, part, name):
+                    self._send(rows, target)
+        return digests
+
+    def _send(self, rows: _EncodedRows, target: tuple[str, str]) -> None:
+        parameters = {"database": target[0], "retention": target[1], "consistency": self._options.consistency}
+        answer = self._client.call("POST", "/cluster/restore/points", _WriteResult, parameters, rows.body)
+        self._rows += rows.row_count
+        for drop in answer.dropped:
+            self._dropped[drop.reason] += drop.count
+
+    # --- after the rows
+
+    def _verify(self, target: tuple[str, str], expected: Digests, parts: list[ShardPart]) -> Compared:
+        """Compare a policy of the cluster with the rows that were sent; counts those that cannot be read there.
+
+        Equal digests prove that all rows are there. They differ where the policy has other points too: then each row is
+        looked up, until _SETTLE_S is over, because repair may still be bringing rows to an owner that missed them.
+        """
+        parameters = {"database": target[0], "retention": target[1]}
+        deadline_s = time.monotonic() + _SETTLE_S
+        while True:
+            digests = self._client.call("GET", "/cluster/restore/digests", _PolicyDigests, parameters).digests
+            differences = differing(expected, digests)
+            if not differences:
+                self._report(f"verified {target[0]}.{target[1]}: its points have the digests of the backup")
+                return Compared()
+            compared = self._compare(target, set(differences) & expected.keys(), parts)
+            if not compared.missing and not compared.deleted:
+                self._report(f"verified {target[0]}.{target[1]}: every row is there, among others")
+            if compared.missing <= sum(self._dropped.values()) or time.monotonic() > deadline_s:
+                return compared
+            time.sleep(_POLL_S)
+
+    def _compare(self, target: tuple[str, str], measurements: set[str], parts: list[ShardPart]) -> Compared:
+        parameters = {"database": target[0], "retention": target[1]}
+        answers = []
+        for part in parts:
+            if self._target(part.record) == target:
+                with open_stored(self._directory.files, part.record) as replica:
+                    answers += [
+                        self._client.call("POST", "/cluster/restore/compare", Compared, parameters, rows.body)
+                        for name in sorted(measurements)
+                        for rows in _encoded_rows(replica, part, name)
+                    ]
+        return Compared(sum(answer.missing for answer in answers), sum(answer.deleted for answer in answers))
+
+
+def _encoded_rows(replica: Replica, part: ShardPart, measurement: str) -> Iterator[_EncodedRows]:
+    """The rows to restore of a measurement with their versions, without deleted ones, split into requests."""
+    start_ns, end_ns = part.record.start_ns, part.record.end_ns
+    for exported in replica.export(measurement, None, min_ns=start_ns, max_ns=end_ns - 1, below=None):
+        if len(points := part.chosen(exported)):
+            yield _EncodedRows(len(points), encode_batch(Batch(points.newest_version(0), (points,))))

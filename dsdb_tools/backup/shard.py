@@ -1,0 +1,79 @@
+"""Opens the files of a backup as a shard of the storage engine, so that the engine's own code reads them."""
+
+from __future__ import annotations
+
+import contextlib
+import tempfile
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from dsdb_tools.backup.files.backup_files import name_file_in_errors
+from dsdbd.errors import CorruptData
+from dsdbd.storage import ShardKey, StoreSettings
+from dsdbd.storage.blocks.tombstone import decode_tombstones, encode_tombstones
+from dsdbd.storage.measurement.shared_rows import SHARED_NUMBERS
+from dsdbd.storage.path_names import escape_name
+from dsdbd.storage.segment.column_cache import ColumnCache
+from dsdbd.storage.segment.file_name import segment_name
+from dsdbd.storage.shard.directory import TOMBSTONES_FILE, ShardResources
+from dsdbd.storage.shard.replica import Replica
+from dsdbd.storage.shard.shard import Shard
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from dsdb_tools.backup.files.backup_files import BackupFiles
+    from dsdbd.coordinator.backup.manifest import ShardRecord
+
+_SETTINGS = StoreSettings(read_cache_bytes=64 << 20)
+
+
+def paths_of(record: ShardRecord) -> list[str]:
+    """Paths of the files of a shard that are in the backup."""
+    return [file.path for file in record.files if file.path]
+
+
+@contextlib.contextmanager
+def open_stored(files: BackupFiles, record: ShardRecord) -> Iterator[Replica]:
+    """A shard for reading, wherever its files are. Raises as ``open_shard``, and what the place raises."""
+    with files.near(paths_of(record)) as near, open_shard(near, record) as replica:
+        yield replica
+
+
+@contextlib.contextmanager
+def open_shard(near: Mapping[str, Path], record: ShardRecord) -> Iterator[Replica]:
+    """A shard for reading, made of its files and its tombstones; ``near``: where the files are on this machine.
+
+    The engine works on links in a temporary directory, so it cannot change the backup. The links get new numbers,
+    because files of several nodes may have the same one. Raises CorruptData, OSError.
+    """
+    with tempfile.TemporaryDirectory(prefix="dsdb-backup-") as scratch:
+        root = Path(scratch)
+        numbers: dict[str, int] = {}
+        for file in record.files:
+            if file.path:
+                number = numbers[file.measurement] = numbers.get(file.measurement, 0) + 1
+                link = root / escape_name(file.measurement) / segment_name(number, number)
+                link.parent.mkdir(exist_ok=True)
+                link.symlink_to(near[file.path].resolve())
+        tombstones = [
+            replace(
+                tombstone,
+                files=frozenset((number, number) for number in range(1, numbers.get(tombstone.measurement, 0) + 1))
+                | ({SHARED_NUMBERS} if "" in numbers else set()),
+            )
+            for tombstone in decode_tombstones(bytes(record.tombstones))
+        ]
+        with name_file_in_errors(root):
+            (root / TOMBSTONES_FILE).write_bytes(encode_tombstones(tombstones))
+        problems: list[str] = []
+        key = ShardKey(record.database, record.policy, record.id)
+        shard = Shard(key, root, ShardResources(_SETTINGS, ColumnCache(_SETTINGS.read_cache_bytes), problems.append))
+        shard.load()
+        if problems:
+            raise CorruptData(f"a file of shard {record.id} cannot be read: {problems[0]}")
+        yield Replica(shard, record.start_ns, record.end_ns)
+        if problems:
+            raise CorruptData(f"a file of shard {record.id} is damaged: {problems[0]}")

@@ -1,0 +1,173 @@
+"""`dsdb restore -list` and `-verify`: list the backups of a directory and check their files, without a cluster."""
+
+from __future__ import annotations
+
+import contextlib
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from dsdb_cli.errors import ShellError
+from dsdb_cli.importing.influxdb_files.directories import find_files
+from dsdb_cli.importing.node_directories import is_node_directory
+from dsdb_tools.backup.directory import BackupDirectory, manifest_name
+from dsdb_tools.backup.files.destination import open_destination
+from dsdb_tools.backup.moment import Moment, find_moment, parts_at
+from dsdb_tools.backup.shard import open_shard, paths_of
+from dsdbd.coordinator.backup.manifest import Scope, differing, grid_digests
+from dsdbd.errors import CorruptData, NotFound
+from dsdbd.text.bucket_address import is_bucket
+from dsdbd.text.import_command import import_command
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from dsdb_tools.backup.flags import RestoreOptions
+    from dsdbd.coordinator.backup.manifest import Digests, Manifest, ShardRecord
+    from dsdbd.storage.shard.replica import Replica
+
+
+@contextlib.contextmanager
+def open_backup(directory: BackupDirectory, options: RestoreOptions, report: Callable[[str], None]) -> Iterator[Moment]:
+    """Choose a backup, and protect it from retention during the block. Raises NotFound, CorruptData, ShellError."""
+    moment = choose_backup(directory, options, report)
+    with directory.protect(moment.numbers) as problem:
+        if problem:
+            report(
+                f"warning: cannot protect this backup from retention: {problem}. Pause backups to "
+                f"{directory.files.place} until this command has finished"
+            )
+        _require_backups(directory, moment)
+        try:
+            yield moment
+        except (OSError, CorruptData):
+            _require_backups(directory, moment)
+            raise
+
+
+def _require_backups(directory: BackupDirectory, moment: Moment) -> None:
+    """Raise NotFound if a backup has been removed since it was chosen."""
+    if removed := set(moment.numbers) - set(directory.numbers()):
+        raise NotFound(
+            f"{directory.shown(min(removed))} was removed while it was being read, probably by the retention of a "
+            "concurrent backup; pause backups to this destination, and choose a remaining backup with -list and -number"
+        )
+
+
+def choose_backup(directory: BackupDirectory, options: RestoreOptions, report: Callable[[str], None]) -> Moment:
+    """The backup that the command line names, else the newest one, or both around a moment; reports which.
+
+    Raises NotFound, CorruptData, ShellError.
+    """
+    if options.at_ns is not None:
+        return _choose_moment(directory, options.scope, options.at_ns, report)
+    number = directory.newest() if options.number is None else options.number
+    manifest = directory.read(number)
+    report(f"Using metastore snapshot: {directory.shown(number)}")
+    if options.number is None and manifest.scope != Scope():
+        older = next((number for number in reversed(directory.numbers()) if _holds_everything(directory, number)), None)
+        hint = "" if older is None else f"; the newest of everything is {manifest_name(older)}, -number {older}"
+        report(f"{manifest_name(number)} is a backup of {scope_text(manifest.scope)} only{hint}")
+    return Moment(number, manifest, None)
+
+
+def _choose_moment(directory: BackupDirectory, scope: Scope, at_ns: int, report: Callable[[str], None]) -> Moment:
+    directory.newest()
+    found = find_moment(directory.numbers(), directory.read, scope, at_ns)
+    if found is None:
+        raise NotFound(
+            f"{directory.files.place} holds no whole backup of {scope_text(scope)} from before {_time_text(at_ns)}; "
+            "-list shows the times of all"
+        )
+    report(f"Using metastore snapshot: {directory.shown(found.number)}")
+    if found.later is None:
+        report(f"there is no later backup: what came after {_time_text(found.earlier.taken_ns)} is not restored")
+    return found
+
+
+def open_directory(options: RestoreOptions) -> BackupDirectory:
+    """The backups that the command line names. Raises ShellError for files of InfluxDB, which another command reads."""
+    path = Path(options.destination)
+    if not is_bucket(options.destination) and is_node_directory(path):
+        raise ShellError(f"{path} is a directory of a node, not a backup. To copy its points: {import_command(path)}")
+    if not is_bucket(options.destination) and path.is_dir() and find_files(path) is not None:
+        raise ShellError(f"{path} has files of InfluxDB 1.x: 'dsdb import {path}' copies their points into the cluster")
+    return BackupDirectory(open_destination(options.destination))
+
+
+def _holds_everything(directory: BackupDirectory, number: int) -> bool:
+    try:
+        return directory.read(number).scope == Scope()
+    except (CorruptData, NotFound):
+        return False
+
+
+def list_backups(options: RestoreOptions, show: Callable[[str], None]) -> None:
+    """Show one line for each backup. Raises NotFound where there is none, CorruptData, ShellError."""
+    directory = open_directory(options)
+    directory.newest()
+    for number in directory.numbers():
+        # Retention may remove a backup concurrently.
+        with contextlib.suppress(NotFound):
+            show(f"{manifest_name(number)}  {summary(directory.read(number))}")
+
+
+def verify_backup(options: RestoreOptions, report: Callable[[str], None]) -> None:
+    """Check the files of a backup as a restore does before it sends points. Raises NotFound, CorruptData, OSError."""
+    directory = open_directory(options)
+    with open_backup(directory, options, report) as moment:
+        _verify_shards(directory, [part.record for part in parts_at(moment, options.scope, options.at_ns)], report)
+
+
+def _verify_shards(directory: BackupDirectory, shards: list[ShardRecord], report: Callable[[str], None]) -> None:
+    problems: list[str] = []
+    for shard in shards:
+        with directory.files.near(paths_of(shard)) as near:
+            damages = directory.damages(shard, near)
+            problems += damages
+            if not damages:
+                with open_shard(near, shard) as replica:
+                    checked_digests(replica, shard)
+    if problems:
+        raise CorruptData("\n".join(problems))
+    files = [file for shard in shards for file in shard.files if file.path]
+    left_out = sum(1 for shard in shards for file in shard.files if not file.path)
+    report(
+        f"verified {len(shards)} shards: {len(files)} files, {sum(file.rows for file in files)} rows are as they were "
+        "written" + (f"; {left_out} files are not in this backup, because of -since" if left_out else "")
+    )
+
+
+def checked_digests(replica: Replica, shard: ShardRecord) -> Digests:
+    """Digests of the points in a shard's files. Raises CorruptData where they differ from those of the copied owner."""
+    digests = grid_digests(replica.digests())
+    if shard.whole and shard.digests is not None and (differences := differing(shard.digests, digests)):
+        raise CorruptData(
+            f"the files of shard {shard.id} do not hold what they held when they were copied: measurement "
+            f"{differences[0]} differs"
+        )
+    return digests
+
+
+def summary(manifest: Manifest) -> str:
+    """Time, scope and size of a backup on one line."""
+    files = [file for shard in manifest.shards for file in shard.files]
+    left_out = sum(1 for file in files if not file.path)
+    return (
+        f"{_time_text(manifest.taken_ns)}  {scope_text(manifest.scope)}: {len(manifest.shards)} shards, "
+        f"{len(files)} files, {sum(file.rows for file in files)} rows, {sum(file.size_bytes for file in files)} bytes"
+        + (f"; without {left_out} files of before -since" if left_out else "")
+        + ("; metadata of one node" if manifest.stale else "")
+    )
+
+
+def scope_text(scope: Scope) -> str:
+    """A scope in words, such as ``shard 3 of metrics.autogen``."""
+    if not scope.database:
+        return f"shard {scope.shard}" if scope.shard else "everything"
+    name = scope.database + (f".{scope.retention}" if scope.retention else "")
+    return f"shard {scope.shard} of {name}" if scope.shard else name
+
+
+def _time_text(time_ns: int) -> str:
+    return f"{datetime.fromtimestamp(time_ns // 10**9, UTC):%Y-%m-%dT%H:%M:%SZ}"

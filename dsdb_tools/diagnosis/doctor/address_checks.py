@@ -1,0 +1,125 @@
+"""The addresses of a node: whether its names resolve, whether others can use them, and who has its ports."""
+
+from __future__ import annotations
+
+import socket
+from typing import TYPE_CHECKING, NamedTuple
+
+from dsdb_cli.server.local_node import is_local
+from dsdb_tools.diagnosis.doctor.findings import Finding, Urgency, judged
+from dsdb_tools.diagnosis.processes import account_of
+from dsdbd.cluster.membership.advertised_addresses import advertise, misleading_names
+from dsdbd.cluster.rpc.secret import is_loopback
+from dsdbd.config import split_address
+from dsdbd.config.further_addresses import FURTHER_SETTINGS, optional_addresses
+from dsdbd.config.schema.setting import Kind
+from dsdbd.config.schema.table import SECTIONS
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Iterator, Sequence
+
+    from dsdb_tools.diagnosis.processes import ListeningSocket, Process
+    from dsdbd.config import Config
+
+WILDCARDS = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - compared, not bound
+_OVER_UDP = frozenset({"collectd", "udp"})
+
+
+class BindAddress(NamedTuple):
+    """An address that the node listens at, and the setting that says so."""
+
+    setting: str
+    address: str
+    is_udp: bool
+
+
+def bind_addresses(config: Config) -> list[BindAddress]:
+    """The addresses of every service that is switched on; each once."""
+    found: dict[tuple[str, bool], BindAddress] = {}
+    for section in SECTIONS.values():
+        for _, entry in section.entries(config):
+            if not getattr(entry, "enabled", True):
+                continue
+            is_udp = section.name in _OVER_UDP or getattr(entry, "protocol", "") == "udp"
+            for key, setting in section.settings.items():
+                address = getattr(entry, setting.attribute)
+                name = f"{section.title} {key}".strip()
+                if setting.kind is Kind.ADDRESS and name not in FURTHER_SETTINGS:
+                    found.setdefault((address, is_udp), BindAddress(name, address, is_udp))
+    for one in optional_addresses(config):
+        found.setdefault((one.address, False), BindAddress(one.setting, one.address, False))
+    return list(found.values())
+
+
+def name_findings(config: Config, peers: Iterable[str]) -> Iterator[Finding]:
+    """Whether other machines can use the name of this node, where it has peers on others."""
+    addresses, notes = advertise(config, socket.gethostname())
+    problems = [*notes, *misleading_names(config)]
+    host = split_address(addresses.tcp)[0]
+    if not problems and is_loopback(host):
+        problems.append(f"{host} means each machine itself: set [meta] bind-address to an address that others reach")
+    has_others = any(not is_loopback(split_address(peer)[0]) for peer in peers)
+    yield judged(
+        "name of this node",
+        addresses.tcp,
+        "one that other machines can use" if has_others else "any, without nodes on other machines",
+        "; ".join(problems),
+        urgency=Urgency.WARN if problems and has_others else None,
+    )
+
+
+def port_findings(
+    wanted: Sequence[BindAddress],
+    sockets: Collection[ListeningSocket],
+    processes: Collection[Process],
+    node: Process | None,
+    *,
+    answers: bool,
+) -> Iterator[Finding]:
+    """Who has each port. ``node``: the process of the node; ``answers``: whether one answers at the API."""
+    for one in wanted:
+        subject, needed = f"port {split_address(one.address)[1]}", "free, or this node's"
+        hosts = _hosts(one.address)
+        if not hosts:
+            advice = f"correct {one.setting} = {one.address}, or add the name to /etc/hosts or the name service"
+            yield Finding(Urgency.FAIL, subject, "the name does not resolve", needed, advice)
+            continue
+        if hosts.isdisjoint(WILDCARDS) and not is_local(split_address(one.address)[0]):
+            advice = f"write an address of this machine into {one.setting}, now {one.address}; `ip address` lists them"
+            yield Finding(Urgency.FAIL, subject, "not an address of this machine", needed, advice)
+            continue
+        taken = [found for found in sockets if _is_same(one, hosts, found)]
+        inodes = {found.inode for found in taken}
+        holder = next((process for process in processes if process.sockets & inodes), None)
+        change = f"stop that program, or change {one.setting} = {one.address}"
+        urgency = Urgency.WARN if one.setting in FURTHER_SETTINGS else Urgency.FAIL
+        if not taken:
+            measured = "free" if node is None else "free, though the node runs"
+            advice = f"{one.setting} = {one.address} has no effect yet: restart the node"
+            yield judged(subject, measured, needed, advice, urgency=Urgency.WARN if node is not None else None)
+        elif holder is not None:
+            is_ours = node is not None and holder.pid == node.pid
+            measured = f"{'this node' if is_ours else holder.name}, process {holder.pid}"
+            yield judged(subject, measured, needed, change, urgency=None if is_ours else urgency)
+        elif answers:
+            yield Finding(Urgency.PASS, subject, "taken, and a node answers", needed)
+        else:
+            measured = f"a program of {account_of(taken[0].uid).name}"
+            yield Finding(urgency, subject, measured, needed, f"{change}; root sees which it is")
+
+
+def _hosts(address: str) -> set[str]:
+    """The numeric addresses; empty where the name does not resolve."""
+    host, port = split_address(address)
+    if host in WILDCARDS:
+        return {host}
+    try:
+        return {str(found[4][0]).partition("%")[0] for found in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)}
+    except (OSError, UnicodeError):
+        return set()
+
+
+def _is_same(wanted: BindAddress, hosts: set[str], found: ListeningSocket) -> bool:
+    if (split_address(wanted.address)[1], wanted.is_udp) != (found.port, found.is_udp):
+        return False
+    return found.host in hosts or found.host in WILDCARDS or not hosts.isdisjoint(WILDCARDS)

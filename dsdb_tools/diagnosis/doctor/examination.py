@@ -1,0 +1,161 @@
+"""Runs every check of `dsdb doctor`."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import pwd
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from dsdb_cli.errors import ConnectionFailed
+from dsdb_cli.server.client import Client
+from dsdb_cli.server.endpoint import Endpoint
+from dsdb_tools.diagnosis.doctor.address_checks import WILDCARDS, bind_addresses, name_findings, port_findings
+from dsdb_tools.diagnosis.doctor.directory_checks import directory_findings
+from dsdb_tools.diagnosis.doctor.findings import Finding, Urgency, judged
+from dsdb_tools.diagnosis.doctor.machine_checks import machine_findings
+from dsdb_tools.diagnosis.doctor.peer_checks import known_peers, peer_findings
+from dsdb_tools.diagnosis.machine_config import is_of_service, machine_config
+from dsdb_tools.diagnosis.processes import account_of, listening_sockets, node_process, visible_processes
+from dsdbd.cluster.disks.marks import DiskMarks
+from dsdbd.cluster.rpc.secret import FILE_NAME, is_on_loopback, read_secret
+from dsdbd.config import directories_of, readable_secret_warnings, split_address
+from dsdbd.errors import ConfigError, SecretError, StartError
+from dsdbd.meta.identity import load_identity
+from dsdbd.system.config_discovery import ACCOUNT, find_service
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Mapping
+
+    from dsdb_tools.diagnosis.flags import DoctorOptions
+    from dsdb_tools.diagnosis.processes import Account, ListeningSocket, Process
+    from dsdbd.config import Config
+
+_NEEDED = "no mistakes"
+_TIMEOUT_S = 3.0
+
+
+def examine(options: DoctorOptions, environ: Mapping[str, str]) -> tuple[list[Finding], bool]:
+    """The findings, and whether the configuration can be used; without one only the machine is measured."""
+    service = find_service(options.config, environ)
+    if service is not None and service.is_hidden:
+        hidden = Finding(
+            Urgency.WARN, "configuration", "not readable by this user", "readable", "run: sudo dsdb doctor"
+        )
+        return [hidden, *machine_findings(None, None)], True
+    try:
+        config = machine_config(options.config, options.flags, environ)
+    except ConfigError as error:
+        mistakes = [
+            Finding(Urgency.FAIL, "configuration", "a mistake", _NEEDED, line) for line in error.message.splitlines()
+        ]
+        return [*mistakes, *machine_findings(None, None)], False
+    return list(_findings(config)), True
+
+
+def _findings(config: Config) -> Iterator[Finding]:
+    directories = directories_of(config)
+    processes = visible_processes()
+    node = node_process(processes, directories.values())
+    sockets = listening_sockets()
+    answers = config.http.enabled and _answers(config)
+    peers = known_peers(config)
+    account = _account(config, node, sockets if answers else ())
+    if node is not None and config.http.enabled:
+        yield judged(
+            "this node",
+            f"process {node.pid} {'answers' if answers else 'does not answer'}",
+            f"an answer within {_TIMEOUT_S:g} s",
+            f"see whether it is stopped or waits for a disk (ps -p {node.pid} -o stat,wchan), and what its log says",
+            urgency=None if answers else Urgency.FAIL,
+        )
+    for subject, findings in (
+        ("configuration", _settings(config, peers)),
+        ("directories", directory_findings(directories, config.data.reserve_bytes, account)),
+        ("stored points", _stored_points(config)),
+        ("ports", port_findings(bind_addresses(config), sockets, processes, node, answers=answers)),
+        ("names", name_findings(config, peers)),
+        ("machine", machine_findings(config, None if node is None else node.pid)),
+        ("other nodes", peer_findings(peers)),
+    ):
+        try:
+            yield from findings
+        except OSError as error:
+            measured = f"not all measured: {error.filename or ''} {error.strerror}"
+            yield Finding(Urgency.WARN, subject, measured, "all", "run dsdb doctor as root to see more")
+
+
+def _stored_points(config: Config) -> Iterator[Finding]:
+    """Yield a finding for directories with points that this node would reject."""
+    marks = DiskMarks(config, frozenset())
+    try:
+        identity = load_identity(config.meta.dir)
+        if identity is None:
+            marks.refuse_strangers()
+        problems = [] if identity is None else marks.foreign_directories(identity)
+    except StartError as error:
+        if isinstance(error.__cause__, OSError):
+            return  # The check of the directories reports it.
+        problems = [marks.with_import_advice(error.message)]
+    for problem in problems:
+        yield Finding(Urgency.FAIL, "stored points", "not usable by this node", "this node's own directories", problem)
+
+
+def _settings(config: Config, peers: list[str]) -> Iterator[Finding]:
+    """What the start of the node would say about the configuration and its secrets."""
+    subject = "configuration"
+    yield Finding(Urgency.PASS, subject, str(config.source or "built-in defaults"), _NEEDED)
+    for event, values in config.warnings:
+        advice = f"{event}: {', '.join(filter(None, values.values()))}"
+        yield Finding(Urgency.WARN, subject, "a warning", _NEEDED, advice)
+    for warning in readable_secret_warnings(config):
+        yield Finding(Urgency.WARN, subject, "a secret that everybody can read", _NEEDED, warning)
+    yield from _secret(config, peers)
+
+
+def _secret(config: Config, peers: list[str]) -> Iterator[Finding]:
+    """What is wrong with the cluster secret; nothing where only the account of the node may see it."""
+    path = config.meta.cluster_secret_file or config.meta.dir / FILE_NAME
+    subject, needed = "cluster secret", "that of the other nodes"
+    try:
+        path.stat()
+        if os.access(path, os.R_OK):
+            read_secret(path)
+    except SecretError as error:
+        yield Finding(Urgency.FAIL, subject, "not usable", needed, error.message)
+    except FileNotFoundError:
+        from_file = config.cluster_file is not None and config.cluster_file.secret
+        if peers and not from_file and not is_on_loopback(config):
+            advice = f"copy {FILE_NAME} from the metadata directory of a member to {path} (mode 0600)"
+            yield Finding(Urgency.FAIL, subject, "missing", needed, advice)
+    except PermissionError:
+        pass
+
+
+def _account(config: Config, node: Process | None, sockets: Iterable[ListeningSocket]) -> Account:
+    """The account that runs the node: that of its process, or of its socket, that of the service, or this one."""
+    if node is not None:
+        return account_of(Path(f"/proc/{node.pid}").stat().st_uid)
+    port = split_address(config.http.bind_address)[1]
+    for one in sockets:
+        if one.port == port and not one.is_udp:
+            return account_of(one.uid)
+    if is_of_service(config):
+        with contextlib.suppress(KeyError):
+            return account_of(pwd.getpwnam(ACCOUNT).pw_uid)
+    return account_of(os.geteuid())
+
+
+def _answers(config: Config) -> bool:
+    """Whether a node answers at the address of the API, also one whose process this user cannot see."""
+    host, port = split_address(config.http.bind_address)
+    use_tls = config.http.https_enabled
+    client = Client(Endpoint("localhost" if host in WILDCARDS else host, port, use_tls, unsafe_ssl=use_tls))
+    try:
+        answer = client.open("GET", "/ping", timeout_s=_TIMEOUT_S)
+        return "X-DSDB-Version" in answer.headers
+    except ConnectionFailed:
+        return False
+    finally:
+        client.close()

@@ -1,0 +1,84 @@
+"""Processors, memory, open files, clock and compiled modules: what this machine has, and what a node needs."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import resource
+from typing import TYPE_CHECKING
+
+from dsdb_cli.output.table import size_text
+from dsdb_tools.diagnosis.doctor.findings import Finding, Urgency, judged
+from dsdb_tools.diagnosis.machine_config import is_of_service
+from dsdbd.diagnostics.host import clock_is_kept, compiled_modules
+from dsdbd.limits import MIN_MEMORY_BYTES
+from dsdbd.system.control_group import usable_cpus
+from dsdbd.system.memory_budget import MemoryBudget
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from dsdbd.config import Config
+
+_LEAST_FILES = 4096
+"""A quarter is for the storage, whose queries open hundreds of segments; the others are connections."""
+
+
+def machine_findings(config: Config | None, pid: int | None) -> Iterator[Finding]:
+    """``pid``: the running node, whose limits count; None where it does not run."""
+    count = usable_cpus()
+    yield judged(
+        "processors",
+        f"{count:g}",
+        "at least 1, better 2",
+        "give the container or the machine a whole processor: answers wait while the node merges files",
+        urgency=Urgency.WARN if count < 1 else None,
+    )
+    if config is not None:
+        yield _memory(config)
+    files = _open_files(config, pid)
+    yield judged(
+        "open files",
+        f"{files:.0f} allowed" + ("" if pid is None else f" for the node, process {pid}"),
+        f"at least {_LEAST_FILES}",
+        "raise the limit: LimitNOFILE= of the service, `ulimit -n` in a shell, --ulimit nofile= of a container",
+        urgency=Urgency.WARN if files < _LEAST_FILES else None,
+    )
+    for purpose, is_there in compiled_modules().items():
+        yield judged(
+            f"compiled {purpose}",
+            "there" if is_there else "missing",
+            "there",
+            "install a C++ compiler and Python's headers, then DSDB again: it works without, many times slower",
+            urgency=None if is_there else Urgency.WARN,
+        )
+    is_kept = clock_is_kept()
+    yield judged(
+        "clock",
+        {True: "kept by a time service", False: "no time service keeps it", None: "the system does not tell"}[is_kept],
+        "kept by a time service",
+        "run chrony or systemd-timesyncd on the machine (the host of a container): points without a time get this one",
+        urgency=Urgency.WARN if is_kept is False else None,
+    )
+
+
+def _memory(config: Config) -> Finding:
+    budget = MemoryBudget(config.data.max_memory_bytes)
+    return judged(
+        "memory",
+        f"{size_text(budget.total_bytes)} ({budget.source})",
+        f"at least {size_text(MIN_MEMORY_BYTES)}",
+        "give the node more memory; with less, it rejects many requests and the kernel may kill it",
+        urgency=Urgency.WARN if budget.total_bytes < MIN_MEMORY_BYTES else None,
+    )
+
+
+def _open_files(config: Config | None, pid: int | None) -> float:
+    """Files that the node may open. One that does not run gets those of this shell; its service raises the limit."""
+    limit, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if pid is not None:
+        with contextlib.suppress(PermissionError):  # root of a container may not ask
+            limit, most = resource.prlimit(pid, resource.RLIMIT_NOFILE)
+    if pid is None and is_of_service(config):
+        limit = most
+    return math.inf if limit == resource.RLIM_INFINITY else limit

@@ -1,0 +1,91 @@
+"""The other nodes that the configuration or the metadata name: their answers and their clocks."""
+
+from __future__ import annotations
+
+import time
+from email.utils import parsedate_to_datetime
+from typing import TYPE_CHECKING
+
+from dsdb_cli.errors import ConnectionFailed
+from dsdb_cli.server.client import Client
+from dsdb_cli.server.endpoint import Endpoint
+from dsdb_tools.diagnosis.doctor.findings import Finding, Urgency, judged
+from dsdbd.config import split_address
+from dsdbd.errors import CorruptData, StartError
+from dsdbd.meta.identity import load_identity
+from dsdbd.meta.raft.api import RaftTimings
+from dsdbd.meta.stored_metadata import read_metadata
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from dsdbd.config import Config
+
+_REQUESTS = 3
+_TIMEOUT_S = 3.0
+_FAR_S = RaftTimings().append_period_s
+"""Heartbeats come so often; a longer way costs elections."""
+_CLOCKS_APART_S = 1.0
+"""From here on the nodes name a wrong clock, too."""
+
+
+def known_peers(config: Config) -> list[str]:
+    """Addresses of the other nodes: those of the metadata, or before this node is a member those that it joins."""
+    try:
+        state, identity = read_metadata(config.meta.dir).state, load_identity(config.meta.dir)
+    except (OSError, CorruptData, StartError):  # not this user's, or being written at this moment
+        return list(config.join)
+    if not state.nodes or identity is None:
+        return list(config.join)
+    return sorted({node.tcp_addr for node in state.nodes if node.uuid != identity.uuid})
+
+
+def peer_findings(peers: Iterable[str]) -> Iterator[Finding]:
+    """What each peer answers to a ping."""
+    for peer in peers:
+        yield from _ask(peer)
+
+
+def _ask(peer: str) -> Iterator[Finding]:
+    host, port = split_address(peer)
+    client, took_s, apart_s = Client(Endpoint(host, port)), [], 0.0
+    subject, needed = f"node {peer}", f"an answer within {_FAR_S * 1000:g} ms"
+    try:
+        for _ in range(_REQUESTS):
+            sent_s, started_s = time.time(), time.perf_counter()
+            answer = client.open("GET", "/ping", timeout_s=_TIMEOUT_S)
+            for _ in client.pieces(answer):
+                pass
+            took_s.append(time.perf_counter() - started_s)
+            apart_s = clocks_apart_s(answer.headers.get("Date", ""), sent_s, time.time())
+    except ConnectionFailed as error:
+        reason = error.message.splitlines()[0].rpartition(": ")[2]
+        advice = "start that node, or mend the network, the name or the firewall between"
+        yield Finding(Urgency.FAIL, subject, reason, needed, advice)
+        return
+    finally:
+        client.close()
+    # The first request also opens the connection.
+    yield judged(
+        subject,
+        f"{min(took_s) * 1000:.1f} ms",
+        needed,
+        "use a shorter way or a node that is nearer: a write waits for the answers of other owners",
+        urgency=Urgency.WARN if min(took_s) > _FAR_S else None,
+    )
+    yield judged(
+        f"clock of {peer}",
+        f"at least {apart_s:.0f} s apart" if apart_s > _CLOCKS_APART_S else "as this one, to a second",
+        f"at most {_CLOCKS_APART_S:g} s apart",
+        "set the clock that is wrong, and run a time service on both machines",
+        urgency=Urgency.WARN if apart_s > _CLOCKS_APART_S else None,
+    )
+
+
+def clocks_apart_s(date: str, sent_s: float, received_s: float) -> float:
+    """The least difference to a clock that showed ``date``, in whole seconds, between two moments of this clock."""
+    try:
+        shown_s = parsedate_to_datetime(date).timestamp()
+    except ValueError:
+        return 0.0
+    return max(0.0, shown_s - received_s, sent_s - (shown_s + 1))

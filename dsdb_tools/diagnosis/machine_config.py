@@ -1,0 +1,58 @@
+"""Finds the configuration of the node on this machine: as its service starts it, or as it was started by hand."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from dsdb_cli.server.endpoint import DEFAULT_PORT
+from dsdb_tools.diagnosis.processes import listening_sockets, visible_processes
+from dsdbd.config import Config, Flags, load_config
+from dsdbd.system.config_discovery import config_path, discover, find_service
+
+_LOCAL = frozenset({"127.0.0.1", "::1", "0.0.0.0", "::"})  # noqa: S104 - compared, not bound
+_STARTED_FLAG = re.compile(r"\0--?(config|join|hostname|cluster)(?:=|\0)([^\0]*)")
+
+
+def machine_config(
+    path: Path | None, flags: Flags, environ: Mapping[str, str], *, root: Path = Path("/"), port: int = DEFAULT_PORT
+) -> Config:
+    """Return the configuration that ``discover`` finds, otherwise the one of the process that listens on ``port``.
+
+    Raises ConfigError with every error.
+    """
+    sources = discover(path, environ, root=root)
+    if sources.path is None:
+        path, flags, environ = _started(port, flags, environ)
+        return load_config(path, environ, flags)
+    return load_config(sources.path, {**sources.variables, **environ}, flags.completed(sources.flags))
+
+
+def _started(port: int, flags: Flags, environ: Mapping[str, str]) -> tuple[Path | None, Flags, Mapping[str, str]]:
+    """How the node at a port of this machine was started; what is given where there is none, or none to be seen."""
+    sockets = {one.inode for one in listening_sockets() if one.port == port and one.host in _LOCAL and not one.is_udp}
+    node = next((one for one in visible_processes() if one.name == "dsdbd" and one.sockets & sockets), None)
+    if node is None:
+        return None, flags, environ
+    process = Path("/proc", str(node.pid))
+    try:
+        words, variables = (os.fsdecode((process / name).read_bytes()) for name in ("cmdline", "environ"))
+        directory = (process / "cwd").readlink()
+    except OSError:  # it has ended
+        return None, flags, environ
+    given = dict(_STARTED_FLAG.findall(words))
+    environ = {**environ, **dict(one.split("=", 1) for one in variables.split("\0") if "=" in one)}
+    path = config_path(Path(given["config"]) if given.get("config") else None, environ)
+    flags = flags.completed(given)
+    if flags.cluster:
+        flags = replace(flags, cluster=str(directory / flags.cluster))
+    return path and directory / path, flags, environ
+
+
+def is_of_service(config: Config | None) -> bool:
+    """Return whether a packaged service runs the node of this configuration."""
+    return config is not None and config.source is not None and find_service(config.source, {}) is not None

@@ -1,0 +1,195 @@
+"""Gathers the files of a report from a node and from this machine, and writes the archive."""
+
+from __future__ import annotations
+
+import functools
+import os
+import time
+from typing import TYPE_CHECKING
+from urllib.parse import urlencode
+
+import msgspec
+
+from dsdb_cli.errors import BadAnswer, ConnectionFailed, NeedsTls, ShellError
+from dsdb_cli.output.table import size_text, table_lines
+from dsdb_cli.server.connect import open_client
+from dsdb_cli.server.endpoint import DEFAULT_PORT
+from dsdb_tools.diagnosis.machine_config import machine_config
+from dsdb_tools.diagnosis.report.archive import write_archive
+from dsdb_tools.diagnosis.report.known_names import names_of_node, stored_names
+from dsdb_tools.diagnosis.report.log_file import last_lines
+from dsdb_tools.diagnosis.report.log_privacy import anonymize_audit
+from dsdb_tools.diagnosis.report.privacy import Pseudonyms, clean_file, without_secrets
+from dsdbd.cluster.rpc.secret import is_loopback
+from dsdbd.config import Flags, changed_settings, load_config, render_config
+from dsdbd.diagnostics.node_files import LOG, machine_files, node_files
+from dsdbd.errors import ConfigError
+from dsdbd.version import VERSION
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from dsdb_cli.server.client import Client
+    from dsdb_tools.diagnosis.flags import ReportOptions
+    from dsdbd.config import Config
+
+CONTENTS = "contents.txt"
+NODE_FILES_PATH = "/debug/report"
+_TIMEOUT_S = 60.0
+_PAGES = {
+    "status.json": "/cluster/status",
+    "nodes.json": "/cluster/nodes",
+    "health.json": "/health",
+    "metrics.txt": "/metrics",
+    "stats.json": "/debug/vars",
+    **{
+        f"{name}.json": "/query?" + urlencode({"q": f"SHOW {name.upper()}"})
+        for name in ("diagnostics", "queries", "shards")
+    },
+}
+_ABOUT = {
+    "status.json": "the cluster: nodes, leader, problems",
+    "nodes.json": "what each node stores, and what moves",
+    "health.json": "failed checks of the node",
+    "metrics.txt": "/metrics",
+    "stats.json": "SHOW STATS, and the sizes of databases and shards",
+    "diagnostics.json": "SHOW DIAGNOSTICS",
+    "queries.json": "running queries",
+    "shards.json": "SHOW SHARDS",
+    "configuration.toml": "the configuration in force",
+    "changed-settings.txt": "settings that differ from the defaults",
+    "configuration-mistakes.txt": "why the configuration cannot be used",
+    "disks.json": "directories with their disks, owners and sizes",
+    "machine.json": "system, processors, memory, limits",
+    "versions.json": "DSDB, Python, libraries",
+    LOG: "the last lines of the log, without requests",
+    "log-file.jsonl": "the log on this machine, also from before the last start",
+}
+_LEFT_OUT = """\
+Left out everywhere: passwords, tokens, keys, points, literals in statements, and the log of requests.
+Names and addresses are in it"""
+
+
+class Report(msgspec.Struct):
+    """The files by name, and why others are missing."""
+
+    files: dict[str, str] = msgspec.field(default_factory=dict)
+    missing: dict[str, str] = msgspec.field(default_factory=dict)
+
+    def add(self, name: str, make: Callable[[], str]) -> None:
+        """Add a file, or the reason why it cannot be had."""
+        try:
+            self.files[name] = make()
+        except ShellError as error:
+            self.missing[name] = error.message.splitlines()[0]
+        except OSError as error:
+            self.missing[name] = f"{error.filename or 'this machine'}: {error.strerror or error}"
+
+    def clean(self, clean: Callable[[str], str]) -> None:
+        """Clean every text."""
+        self.files = {name: clean_file(name, text, clean) for name, text in self.files.items()}
+        self.missing = {name: clean(reason) for name, reason in self.missing.items()}
+
+    def contents(self, source: str, *, anonymous: bool) -> str:
+        """The list of what is in it, and what is not."""
+        rows = [(name, _ABOUT.get(name, ""), size_text(len(text.encode()))) for name, text in self.files.items()]
+        lines = [f"DSDB {VERSION}, {time.strftime('%Y-%m-%dT%H:%M:%SZ', time.gmtime())}, {source}", ""]
+        lines += table_lines(rows)
+        if self.missing:
+            lines += ["", "missing", *(f"  {line}" for line in table_lines(sorted(self.missing.items())))]
+        how = "under other names" if anonymous else "as they are; -anonymous replaces them"
+        return "\n".join([*lines, "", f"{_LEFT_OUT} {how}.", ""])
+
+
+def write_report(options: ReportOptions, environ: Mapping[str, str]) -> str:
+    """Gather and write the archive; returns its list of contents. Raises ShellError, OSError."""
+    try:
+        descriptor = os.open(options.path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+    except FileExistsError:
+        raise ShellError(f"{options.path}: there is a file with this name already; give another one") from None
+    try:
+        with os.fdopen(descriptor, "wb") as file:
+            report, contents = _gather(options, environ)
+            write_archive(options.path, file, {CONTENTS: contents, **report.files})
+    except BaseException:
+        options.path.unlink()
+        raise
+    return contents
+
+
+def _gather(options: ReportOptions, environ: Mapping[str, str]) -> tuple[Report, str]:
+    """The cleaned files and their list. Raises ShellError where there is nothing to report."""
+    report = Report()
+    on_this_machine = is_loopback(options.server.host)
+    names: dict[str, set[str]] = {}
+    config: Config | None = None
+    try:
+        client, _ = open_client(options.server)
+    except (ConnectionFailed, BadAnswer) as error:
+        if not on_this_machine or isinstance(error, NeedsTls):
+            raise
+        source = "this machine, whose node does not answer"
+        report.missing["state of the cluster, metrics"] = error.message.splitlines()[0]
+    else:
+        source = f"node {client.endpoint.url}"
+        try:
+            _add_node(report, client)
+            names = names_of_node(client) if options.anonymous else {}
+        finally:
+            client.close()
+    if LOG not in report.files and on_this_machine:
+        config = _add_machine(report, options, environ)
+        if options.anonymous and not names:
+            if config is None:
+                raise ShellError("-anonymous needs the node's configuration to find the names to replace: add -config")
+            names = stored_names(config.meta.dir)
+    elif on_this_machine:
+        report.add("log-file.jsonl", lambda: "\n".join(last_lines(options.log)))
+    if options.anonymous:
+        report.files |= {name: anonymize_audit(text, names) for name, text in report.files.items() if ".jsonl" in name}
+    clean = without_secrets((options.server.credentials.password, config.http.shared_secret if config else ""))
+    replace = Pseudonyms(names, [render_config(load_config(None, {"HOME": "/"}))]).replace if options.anonymous else str
+    report.clean(lambda text: replace(clean(text)))
+    return report, report.contents(replace(source), anonymous=options.anonymous)
+
+
+def _add_node(report: Report, client: Client) -> None:
+    """What the node tells: its pages, and the files that only its machine can give."""
+    for name, path in _PAGES.items():
+        report.add(name, functools.partial(_page, client, path))
+    try:
+        report.files |= msgspec.json.decode(_page(client, NODE_FILES_PATH))
+    except ShellError as error:
+        report.missing["configuration, log, machine"] = error.message.splitlines()[0]
+
+
+def _page(client: Client, path: str) -> str:
+    """The text of a page. Raises ShellError where the node refuses it."""
+    answer = client.open("GET", path, timeout_s=_TIMEOUT_S)
+    text = b"".join(client.pieces(answer)).decode(errors="replace")
+    # An ill node tells its health with 503.
+    if answer.status >= 400 and path != _PAGES["health.json"]:
+        hint = "; give -username and -password of an administrator" if answer.status in (401, 403) else ""
+        raise ShellError(f"{client.endpoint.url} refuses {path.partition('?')[0]} with {answer.status}{hint}")
+    return text
+
+
+def _add_machine(report: Report, options: ReportOptions, environ: Mapping[str, str]) -> Config | None:
+    """What is on this machine where its node does not tell it; returns the configuration if it can be read."""
+    report.missing.pop("configuration, log, machine", None)
+    try:
+        log = last_lines(options.log)
+    except OSError as error:
+        log = []
+        report.missing[LOG] = f"{options.log}: {error.strerror}; -log names another file"
+    try:
+        config = machine_config(options.config, Flags(), environ, port=options.server.port or DEFAULT_PORT)
+    except ConfigError as error:
+        report.files |= {"configuration-mistakes.txt": error.message, **machine_files(log)}
+        return None
+    if config.source is None and not changed_settings(config) and not config.meta.dir.exists():
+        report.missing["configuration.toml"] = "this machine has none, nor data in the usual place; -config names it"
+        report.files |= machine_files(log)
+        return None
+    report.files |= node_files(config, log)
+    return config

@@ -1,0 +1,123 @@
+"""Removes from the texts of a report what is nobody else's business: secrets, values of points, on request also names.
+
+``dsdbd.text.redaction`` knows what a password looks like; here each text of a document is given to it by itself,
+because it hides the rest of a text that it cannot read. Pure.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+
+from dsdb_tools.diagnosis.report.literals import without_literals
+from dsdb_tools.diagnosis.report.log_privacy import clean_log
+from dsdbd.text.redaction import REDACTED, redact
+
+_QUERIES = "queries.json"
+_SHORTEST_SECRET = 4
+"""Removing a shorter one everywhere would make the report unreadable, and tell it."""
+_POINT = re.compile(r"(unable to parse )'.*'", re.DOTALL)
+_POINT_KEY = "example"
+"""Key of a log line with a line or packet that could not be read."""
+_ADDRESS = re.compile(
+    r"(?<![\w.:-])\d{1,3}(?:\.\d{1,3}){3}(?!\w|\.\d)|(?<![\w.:])(?=[0-9a-f:]*::|(?:[0-9a-f]+:){7})[0-9a-f:]{3,}",
+    re.IGNORECASE,
+)
+_URL_HOST = re.compile(r"(://(?:[^/\s@]*@)?)([^/:\s\"'\[\]]+)")
+_WORD = re.compile(r"[\w-]+")
+_KEPT = frozenset({"127.0.0.1", "0.0.0.0", "::1", "localhost"})  # noqa: S104 - names that say nothing
+
+
+class Pseudonyms:
+    """Replaces names and addresses, each by the same word everywhere."""
+
+    def __init__(self, names: Mapping[str, Iterable[str]], ordinary: Iterable[str] = ()) -> None:
+        """``names`` by what they are names of, such as ``database``.
+
+        A name that is one of the ``ordinary`` texts, or a word in them, stays: `disk` tells nothing, and is everywhere.
+        """
+        self._words: dict[str, str] = {}
+        self._addresses: dict[str, str] = {}
+        kept = {"", *_KEPT, *(word for text in ordinary for word in _WORD.findall(text))}
+        for kind, known in names.items():
+            for number, name in enumerate(sorted(set(known) - kept), 1):
+                self._words.setdefault(name, f"{kind}-{number}")
+        # Names of several words need a search of their own.
+        long = sorted((name for name in self._words if not _WORD.fullmatch(name)), key=len, reverse=True)
+        self._long = re.compile("|".join(rf"(?<![\w-]){re.escape(name)}(?![\w-])" for name in long)) if long else None
+
+    def replace(self, text: str) -> str:
+        """The text without the names and the addresses."""
+        if self._long is not None:
+            text = self._long.sub(lambda found: self._words[found[0]], text)
+        text = _URL_HOST.sub(lambda found: found[1] + self._address(found[2]), text)
+        text = _ADDRESS.sub(lambda found: self._address(found[0]), text)
+        return _WORD.sub(lambda found: self._words.get(found[0], found[0]), text)
+
+    def _address(self, address: str) -> str:
+        known = self._words.get(address, "")
+        if known or address in _KEPT or address in self._words.values():
+            return known or address
+        return self._addresses.setdefault(address, f"address-{len(self._addresses) + 1}")
+
+
+def without_secrets(secrets: Iterable[str]) -> Callable[[str], str]:
+    """Return a function that removes passwords, the given secrets and points from a string."""
+    known = sorted({secret for secret in secrets if len(secret) >= _SHORTEST_SECRET}, key=len, reverse=True)
+
+    def clean(text: str) -> str:
+        text = _POINT.sub(r"\1'…'", redact(text))
+        for secret in known:
+            text = text.replace(secret, REDACTED)
+        return text
+
+    return clean
+
+
+def _without_statement_literals(name: str, text: str) -> str:
+    """Return a file of a report without the literals of the statements in it."""
+    if name.endswith(".jsonl"):
+        return clean_log(text)
+    if name != _QUERIES:
+        return text
+    try:
+        document = json.loads(text)
+        for series in (series for result in document["results"] for series in result.get("series", ())):
+            column = series["columns"].index("query")
+            for row in series.get("values", ()):
+                row[column] = without_literals(row[column])
+    except (ValueError, LookupError, TypeError):
+        return "The response to SHOW QUERIES cannot be parsed. It is omitted because it may contain statements.\n"
+    return json.dumps(document)
+
+
+def clean_file(name: str, text: str, clean: Callable[[str], str]) -> str:
+    """A file of a report with every text in it cleaned: those of a JSON document one by one, else line by line."""
+    text = _without_statement_literals(name, text)
+    if name.endswith(".json"):
+        try:
+            return json.dumps(_clean_document(json.loads(text), clean), indent=2, ensure_ascii=False) + "\n"
+        except ValueError:
+            pass  # a page of a proxy
+    return "".join(f"{_clean_line(line, clean)}\n" for line in text.removesuffix("\n").split("\n") if text)
+
+
+def _clean_line(line: str, clean: Callable[[str], str]) -> str:
+    if line.startswith("{"):
+        try:
+            return json.dumps(_clean_document(json.loads(line), clean), ensure_ascii=False)
+        except ValueError:
+            pass
+    return clean(line)
+
+
+def _clean_document(value: Any, clean: Callable[[str], str]) -> Any:
+    if isinstance(value, str):
+        return clean(value)
+    if isinstance(value, list):
+        return [_clean_document(one, clean) for one in value]
+    if isinstance(value, dict):
+        return {clean(key): "…" if key == _POINT_KEY else _clean_document(one, clean) for key, one in value.items()}
+    return value

@@ -1,0 +1,251 @@
+"""Writes surveyed shards into a cluster through the endpoints of `dsdb restore`."""
+
+from __future__ import annotations
+
+import shlex
+import time
+from collections import Counter
+from typing import TYPE_CHECKING
+
+import msgspec
+import numpy as np
+
+from dsdb_tools.offline.target import find_policy, plan_database, with_keys
+from dsdbd import limits
+from dsdbd.coordinator.backup.manifest import Contents
+from dsdbd.coordinator.backup.restore_plan import Compared, Preparation, Prepared
+from dsdbd.influxql.durations import format_duration
+from dsdbd.model.columns import Batch
+from dsdbd.model.encoding.batch_codec import encode_batch
+from dsdbd.storage.shard.directory import TOMBSTONES_FILE
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+    from pathlib import Path
+
+    from dsdb_cli.commands.import_options import ImportOptions
+    from dsdb_tools.backup.client import BackupClient
+    from dsdb_tools.offline.findings import Findings
+    from dsdb_tools.offline.survey import SourceShard
+    from dsdbd.coordinator.backup.manifest import DatabaseEntry, Policy, ShardEntry
+    from dsdbd.model.columns import Points
+
+_SMALL_TABLE_ROWS = 256
+"""Measurements with fewer rows share a request, because a shard can have thousands of them."""
+_MAX_TABLES_PER_REQUEST = 256
+_MAX_REQUEST_BYTES = 4 << 20
+
+
+class _Drop(msgspec.Struct):
+    reason: str
+    count: int
+
+
+class _WriteResult(msgspec.Struct):
+    dropped: list[_Drop]
+
+
+class _Node(msgspec.Struct):
+    data_id: int | None = None
+
+
+class _Status(msgspec.Struct):
+    nodes: list[_Node]
+
+
+class Importer:
+    """One import into a cluster. ``counts`` has the number of rows that were added, present and deleted."""
+
+    def __init__(self, client: BackupClient, options: ImportOptions, findings: Findings) -> None:
+        self._client = client
+        self._options = options
+        self._findings = findings
+        self._before = client.call("GET", "/cluster/backup", Contents)
+        self._live = {shard.id: shard for shard in self._before.shards}
+        self.counts: Counter[str] = Counter()
+        self.has_written = False
+
+    def run(self, shards: Sequence[SourceShard]) -> None:
+        """Import the shards. Raises ShellError, CorruptData, OSError; rows that were stored before remain."""
+        newest: dict[Path, int] = {}
+        by_database: dict[str, list[SourceShard]] = {}
+        for shard in shards:
+            newest[shard.node.data] = max(newest.get(shard.node.data, 0), shard.reader.newest_version)
+            if self._is_own(shard) and (live := self._live_shard(shard)):
+                shard.database, shard.policy = live.database, live.policy
+            if self._was_dropped(shard) and not self._options.node.force:
+                self._findings.problem(
+                    f"{shard.label} was not imported: this cluster has dropped it, or it has expired. "
+                    + _alternatives(shard)
+                )
+            else:
+                by_database.setdefault(self._options.node.new_database or shard.database, []).append(shard)
+        if not by_database:
+            return
+        data_nodes = sum(bool(node.data_id) for node in self._client.call("GET", "/cluster/status", _Status).nodes)
+        databases = [plan_database(name, own, self._before, data_nodes) for name, own in by_database.items()]
+        self._client.call("POST", "/cluster/restore", Prepared, body=msgspec.json.encode(Preparation(databases)))
+        for database in databases:
+            self._describe_policies(database, by_database[database.name])
+            policies = {policy.name: policy for policy in database.policies}
+            for shard in by_database[database.name]:
+                self._import(shard, database.name, policies[shard.policy], newest[shard.node.data])
+
+    def _is_own(self, shard: SourceShard) -> bool:
+        """Return whether a shard goes back to the cluster and the database that it came from."""
+        return shard.node.cluster_id == self._before.cluster_id and not self._options.node.new_database
+
+    def _live_shard(self, shard: SourceShard) -> ShardEntry | None:
+        """Return the cluster's shard of which a shard may be a replica.
+
+        The ID alone is not enough: metadata that was restored from an older copy assigns shard IDs a second time.
+        """
+        key = shard.reader.key
+        live = self._live.get(key.shard_id)
+        if live is None or shard.min_ns < live.start_ns or shard.max_ns >= live.end_ns:
+            return None
+        names = self._before.stored_names.get(live.id, (live.database, live.policy))
+        return live if names == (key.database, key.policy) else None
+
+    def _was_dropped(self, shard: SourceShard) -> bool:
+        shard_id = shard.reader.key.shard_id
+        return self._is_own(shard) and shard_id not in self._live and not self._before.never_knew(shard_id)
+
+    def _describe_policies(self, database: DatabaseEntry, shards: Sequence[SourceShard]) -> None:
+        guessed = {shard.policy for shard in shards} - {shard.policy for shard in shards if shard.metadata is not None}
+        for policy in database.policies:
+            name = f"{database.name}.{policy.name}"
+            duration = format_duration(policy.duration_ns) if policy.duration_ns else "INF"
+            if find_policy(self._before, database.name, policy.name) is None:
+                reason = " The original duration is unknown without the metadata." if policy.name in guessed else ""
+                self._findings.note(f"Created retention policy {name} with duration {duration}.{reason}")
+            elif policy.duration_ns and any(shard.policy == policy.name for shard in shards):
+                self._findings.note(f"Points in the existing retention policy {name} expire after {duration}.")
+
+    def _import(self, shard: SourceShard, database: str, policy: Policy, newest_version: int) -> None:
+        target = {"database": database, "retention": policy.name}
+        compared = Compared(missing=shard.rows)
+        if self._overlaps_existing_shards(shard, database):
+            results = [
+                self._client.call("POST", "/cluster/restore/compare", Compared, target, body)
+                for _, body in self._requests(shard, policy)
+            ]
+            compared = Compared(sum(one.missing for one in results), sum(one.deleted for one in results))
+        present = shard.rows - compared.missing - compared.deleted
+        if compared.missing and self._may_be_deleted(shard, newest_version):
+            self._findings.problem(
+                f"{shard.label} was not imported: the cluster lacks {compared.missing:,} of its {shard.rows:,} rows. "
+                "They were either lost or deleted, and the directory is so old that the tombstones may have expired. "
+                + _alternatives(shard)
+            )
+            return
+        if present and not self._is_own(shard) and not shard.reader.replicas:
+            self._warn_about_replicas(shard, compared)
+        dropped = self._send(shard, target, policy) if compared.missing else 0
+        counts = {"added": max(0, compared.missing - dropped), "present": present, "deleted": compared.deleted}
+        self.counts.update(counts)
+        self._findings.note(f"{shard.label}: {describe_counts(Counter(counts))}")
+
+    def _overlaps_existing_shards(self, shard: SourceShard, database: str) -> bool:
+        existing = find_policy(self._before, database, shard.policy)
+        in_cluster = existing is not None and any(
+            (one.database, one.policy) == (database, existing.name)
+            and one.start_ns <= shard.max_ns
+            and one.end_ns > shard.min_ns
+            for one in self._before.shards
+        )
+        return in_cluster or bool(shard.reader.replicas)
+
+    def _may_be_deleted(self, shard: SourceShard, newest_version: int) -> bool:
+        """Return whether the cluster may have deleted rows of a shard and no longer have the tombstones.
+
+        A tombstone is kept for at least LATE_BATCH_NS, and the directory was in use when its newest row was written.
+        """
+        if self._live_shard(shard) is None or self._options.node.force or self._options.node.new_database:
+            return False
+        # Directories of the first release do not name their cluster.
+        is_same = shard.node.cluster_id in ("", self._before.cluster_id)
+        return is_same and self._before.taken_ns - newest_version > limits.LATE_BATCH_NS
+
+    def _warn_about_replicas(self, shard: SourceShard, compared: Compared) -> None:
+        if compared.missing or (shard.reader.directory / TOMBSTONES_FILE).exists():
+            self._findings.note(
+                f"warning: the cluster already has rows of {shard.label}. If they came from another replica, points "
+                "that only one replica had deleted are visible again. To apply all deletes, import all replicas with "
+                "one command into a new database (-newdb)."
+            )
+
+    def _send(self, shard: SourceShard, target: dict[str, str], policy: Policy) -> int:
+        """Write the rows of a shard, and return how many of them the cluster rejected."""
+        copy, dropped = self._options.copy, Counter[str]()
+        parameters = {**target, "consistency": copy.consistency}
+        for rows, body in self._requests(shard, policy):
+            started_s, self.has_written = time.monotonic(), True
+            for drop in self._client.call("POST", "/cluster/restore/points", _WriteResult, parameters, body).dropped:
+                dropped[drop.reason] += drop.count
+            if copy.points_per_second:
+                time.sleep(max(0.0, started_s + rows / copy.points_per_second - time.monotonic()))
+        for reason, count in dropped.items():
+            advice = ". Extend it with ALTER RETENTION POLICY and run the import again" if "retention" in reason else ""
+            self._findings.problem(f"{count:,} rows of {shard.label} were not stored: {reason}{advice}")
+        return dropped.total()
+
+    def _requests(self, shard: SourceShard, policy: Policy) -> Iterator[tuple[int, bytes]]:
+        """Yield the row count and the body of each request for a shard."""
+        max_rows = self._options.copy.points_per_second or shard.rows
+        # A write may create only a limited number of shard groups.
+        max_span_ns = policy.shard_group_duration_ns * (limits.MAX_SHARD_GROUPS_PER_WRITE // 2)
+        is_long = shard.max_ns - shard.min_ns > max_span_ns
+        small: list[Points] = []
+        for exported in shard.reader.rows(shard.min_ns, shard.max_ns):
+            keyed = with_keys(exported, policy.fields)
+            for points in _split(keyed, max_rows, max_span_ns if is_long else 0):
+                if is_long or len(points) >= _SMALL_TABLE_ROWS:
+                    yield from _encode([points])
+                    continue
+                if len(small) == _MAX_TABLES_PER_REQUEST or sum(map(len, small)) + len(points) > max_rows:
+                    yield from _encode(small)
+                    small = []
+                small.append(points)
+        yield from _encode(small)
+
+
+def _split(points: Points, max_rows: int, max_span_ns: int) -> Iterator[Points]:
+    """Split rows by their number and, unless ``max_span_ns`` is 0, by their timestamps."""
+    parts = [points]
+    if max_span_ns:
+        spans = points.time_ns // max_span_ns
+        parts = [points.select(np.flatnonzero(spans == span)) for span in np.unique(spans)]
+    for part in parts:
+        for start in range(0, len(part), max_rows):
+            yield part if len(part) <= max_rows else part.slice(start, min(start + max_rows, len(part)))
+
+
+def _encode(tables: list[Points]) -> Iterator[tuple[int, bytes]]:
+    """Yield row counts and request bodies. Long strings and series keys can make several bodies necessary."""
+    if not tables:
+        return
+    rows = sum(map(len, tables))
+    body = encode_batch(Batch(max(points.newest_version(0) for points in tables), tuple(tables)))
+    if len(body) <= _MAX_REQUEST_BYTES or rows == 1:
+        yield rows, body
+        return
+    if len(tables) == 1:
+        tables = [tables[0].slice(0, rows // 2), tables[0].slice(rows // 2, rows)]
+    yield from _encode(tables[: len(tables) // 2])
+    yield from _encode(tables[len(tables) // 2 :])
+
+
+def _alternatives(shard: SourceShard) -> str:
+    database = shlex.quote(shard.reader.key.database if shard.metadata is None else shard.database)
+    return f"To import it anyway, add -force. To inspect it first, add -database {database} -newdb NAME"
+
+
+def describe_counts(counts: Counter[str]) -> str:
+    """Return the outcome for a number of rows as a phrase."""
+    parts = [f"{counts['added']:,} rows added"]
+    if counts["present"]:
+        parts.append(f"{counts['present']:,} already in the cluster with the same or newer values")
+    if counts["deleted"]:
+        parts.append(f"{counts['deleted']:,} not added because the cluster deleted them later (-newdb imports them)")
+    return ", ".join(parts)

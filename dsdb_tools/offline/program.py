@@ -1,0 +1,112 @@
+"""Entry point of `dsdb import` for the directories of a node. The shell runs it as `dsdbd import`."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import sys
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+from dsdb_cli.commands.import_data import USAGE
+from dsdb_cli.commands.import_options import parse_import
+from dsdb_cli.errors import ShellError, run_program
+from dsdb_cli.process_list import hide_passwords
+from dsdb_cli.terminal import shown_lines
+from dsdb_tools.backup.client import BackupClient
+from dsdb_tools.offline.directories import find_nodes
+from dsdb_tools.offline.findings import Findings
+from dsdb_tools.offline.importer import Importer, describe_counts
+from dsdb_tools.offline.survey import find_shards, survey
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+    from pathlib import Path
+
+    from dsdb_cli.commands.import_options import ImportOptions
+    from dsdb_tools.offline.directories import NodeFiles
+    from dsdb_tools.offline.survey import SourceShard
+
+
+def main(words: Sequence[str]) -> int:
+    """Run the arguments after ``import``. SIGTERM removes the temporary files, as Ctrl-C does."""
+    hide_passwords()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    return run(words, os.environ)
+
+
+def run(words: Sequence[str], environ: Mapping[str, str]) -> int:
+    """Return the exit status: 0, 1 if anything was not read or not stored, 2 for an invalid command line."""
+    return run_program("import", lambda: _run(parse_import(words, environ)))
+
+
+def _run(options: ImportOptions) -> int:
+    if options.show_help:
+        sys.stdout.write(USAGE)
+        return 0
+    findings = Findings(_show)
+    nodes = find_nodes(options.locations, options.node.wal_dir, options.node.meta_dir, findings)
+    with contextlib.ExitStack() as stack:
+        importer = None
+        if not options.dry_run:
+            # Connect first: reading the directories can take long.
+            client = stack.enter_context(contextlib.closing(BackupClient(options.server, _show)))
+            importer = Importer(client, options, findings)
+        files = _file_sizes(nodes)
+        for node in nodes:
+            _show(f"Reading {node.selected} (WAL: {node.wal or 'none'}, metadata: {'yes' if node.metadata else 'no'})")
+        shards = _select(nodes, options, findings)
+        if importer is None:
+            outcome = _list(shards)
+        else:
+            _import(importer, shards)
+            outcome = describe_counts(importer.counts)
+        if _file_sizes(nodes) != files:
+            findings.problem("the files changed during the import; stop the daemon that uses them and run it again")
+    problems = f" The result is incomplete; errors: {findings.problems}." if findings.problems else ""
+    _show(f"Total: {outcome}.{problems}")
+    return 1 if findings.problems else 0
+
+
+def _select(nodes: Sequence[NodeFiles], options: ImportOptions, findings: Findings) -> list[SourceShard]:
+    found = find_shards(nodes, findings)
+    shards = survey(found, options, findings)
+    if not shards:
+        policies = ", ".join(sorted({f"{shard.database}.{shard.policy}" for shard in found})) or "none"
+        raise ShellError(f"found no points to import; retention policies in the directory: {policies}")
+    if any(shard.node.metadata is None for shard in shards):
+        findings.note(
+            "Without the metadata, databases, retention policies and shards that were dropped shortly before the node "
+            "stopped cannot be recognized."
+        )
+    return shards
+
+
+def _import(importer: Importer, shards: Sequence[SourceShard]) -> None:
+    try:
+        importer.run(shards)
+    except BaseException:
+        if importer.has_written:
+            _show("The import is incomplete. The stored rows remain, and the same command adds the rest.")
+        raise
+
+
+def _list(shards: Sequence[SourceShard]) -> str:
+    for shard in shards:
+        _show(f"{shard.label}: {shard.rows:,} rows from {_time(shard.min_ns)} to {_time(shard.max_ns)}")
+    return f"{sum(shard.rows for shard in shards):,} rows can be imported. Nothing was written"
+
+
+def _file_sizes(nodes: Sequence[NodeFiles]) -> dict[Path, int]:
+    """Return the sizes of the WAL files. They reveal a daemon that started after the check for locks."""
+    return {path: path.stat().st_size for node in nodes if node.wal for path in node.wal.glob("*.wal")}
+
+
+def _time(time_ns: int) -> str:
+    return datetime.fromtimestamp(time_ns // 10**9, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def _show(line: str) -> None:
+    sys.stderr.write(f"{shown_lines(line)}\n")
+    sys.stderr.flush()
