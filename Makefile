@@ -63,7 +63,7 @@ soak: setup      ## test the manual on the package, then search for bugs with ra
 	$(BIN)/pytest -x tests/packaging/manual/full.py tests/packaging/manual/nodes_per_host.py; manual=$$?; \
 	$(BIN)/python -m tests.soak --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) && exit $$manual
 
-# SEED chooses the faults. Needs root, iproute2 and iptables. docs/fault-campaign.md says what is done and checked.
+# SEED chooses the faults. Needs root, iproute2 and iptables. docs/development/fault-campaign.md says what is done and checked.
 fault: setup     ## break nodes for a while and check what they hold: make fault MINUTES=40 SEED=7
 	$(BIN)/python -m tests.fault --minutes $(or $(MINUTES),40) --seed $(or $(SEED),1) --nodes $(or $(NODES),3)
 

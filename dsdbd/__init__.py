@@ -1,1 +1,1 @@
-"""DSDB's daemon: a clustered time series database. ARCHITECTURE.md draws its rooms and floors."""
+"""The DSDB daemon. docs/development/architecture.md describes its packages and layers."""

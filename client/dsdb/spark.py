@@ -45,7 +45,7 @@ def register(spark: Any) -> None:
 
 
 class DataSource(api.DataSource):  # type: ignore[misc]
-    """The format ``dsdb``. Its options are listed in ``docs/spark.md``."""
+    """The format ``dsdb``. Its options are listed in ``docs/guides/spark.md``."""
 
     @classmethod
     def name(cls) -> str:

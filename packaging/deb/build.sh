@@ -142,7 +142,7 @@ copy_service_files() {
 copy_documents() {
     mkdir -p "$doc"
     # With the pages that it links to, so that an operator has them on the machine.
-    cp -R "$repository"/{README,ARCHITECTURE,CHANGELOG}.md "$repository/docs" "$doc/"
+    cp -R "$repository"/{README,CHANGELOG}.md "$repository/docs" "$doc/"
     "$PYTHON" - "$library" >"$doc/copyright" <<'PYTHON_END'
 import email, pathlib, sys
 print("This package contains DSDB and these libraries; their licence texts are in /usr/lib/dsdb/*.dist-info.\n")

@@ -20,7 +20,7 @@ groups:
         annotations:
           summary: DSDB node {{ $labels.instance }} is down
           description: Prometheus gets no answer. Others of the cluster store what the node misses for a limited time.
-          runbook: docs/operations/troubleshoot.md#a-node-does-not-start
+          runbook: docs/guides/troubleshoot.md#a-node-does-not-start
 
       - alert: DSDBRestarts
         # Restarts are expected during a pause for maintenance.
@@ -33,7 +33,7 @@ groups:
         annotations:
           summary: DSDB node {{ $labels.instance }} restarted {{ $value }} times within an hour
           description: The log says why it ended each time.
-          runbook: docs/operations/troubleshoot.md#exit-codes-of-the-daemon
+          runbook: docs/guides/troubleshoot.md#exit-codes-of-the-daemon
 
       - alert: DSDBNoLeader
         expr: max by (job) (dsdb_leader_known) == 0
@@ -43,7 +43,7 @@ groups:
         annotations:
           summary: The DSDB cluster {{ $labels.job }} has no leader
           description: Databases, users and shard groups cannot be made or changed; writes into new time ranges fail.
-          runbook: docs/operations/troubleshoot.md#no-leader
+          runbook: docs/guides/troubleshoot.md#no-leader
 
       - alert: DSDBMetadataBehind
         expr: dsdb_metadata_applied_index < on (job) group_left () max by (job) (dsdb_metadata_applied_index offset 2m)
@@ -53,7 +53,7 @@ groups:
         annotations:
           summary: DSDB node {{ $labels.instance }} does not get changes of the metadata
           description: It has none of the last minutes, so it may refuse writes into new databases. Look at its log.
-          runbook: docs/operations/troubleshoot.md#what-a-check-means
+          runbook: docs/guides/troubleshoot.md#what-a-check-means
 
       - alert: DSDBWritesFail
         expr: |
@@ -65,7 +65,7 @@ groups:
         annotations:
           summary: DSDB node {{ $labels.instance }} fails {{ $value | humanizePercentage }} of the writes
           description: These are not mistakes of clients, which should send them again. The answers and the log say why.
-          runbook: docs/operations/troubleshoot.md
+          runbook: docs/guides/troubleshoot.md
 
       - alert: DSDBInputLosesPoints
         # Agents that send to these listeners do not learn of it. What cannot be read is not meant.
@@ -79,7 +79,7 @@ groups:
         annotations:
           summary: DSDB node {{ $labels.instance }} loses points sent to {{ $labels.input }} {{ $labels.bind }}
           description: They arrive faster than they are stored, or do not fit into the database. The log has an example.
-          runbook: docs/operations/troubleshoot.md
+          runbook: docs/guides/troubleshoot.md
 
       - alert: DSDBShardsUnavailable
         expr: max by (job) (dsdb_cluster_shards_unavailable) > 0
@@ -89,7 +89,7 @@ groups:
         annotations:
           summary: "{{ $value }} shards of the DSDB cluster {{ $labels.job }} have no owner that answers"
           description: Their points cannot be read. dsdb status names the shards and the nodes that are down.
-          runbook: docs/operations/troubleshoot.md#what-a-check-means
+          runbook: docs/guides/troubleshoot.md#what-a-check-means
 
       - alert: DSDBShardsUnderreplicated
         expr: max by (job) (dsdb_cluster_shards_underreplicated) > 0
@@ -99,7 +99,7 @@ groups:
         annotations:
           summary: "{{ $value }} shards of the DSDB cluster {{ $labels.job }} miss a copy"
           description: Another failure may make them unavailable. Start the nodes that are down, or replace them.
-          runbook: docs/operations/add-and-replace-nodes.md#replace-a-node-that-is-lost
+          runbook: docs/guides/add-and-replace-nodes.md#replace-a-node-that-is-lost
 
       - alert: DSDBHintsFull
         expr: dsdb_hints_bytes / on (job, instance) group_left () dsdb_hints_max_bytes > 0.7
@@ -111,7 +111,7 @@ groups:
           description: >-
             {{ $value | humanizePercentage }} of [hinted-handoff] max-size are used. What does not fit has to be
             repaired, which takes longer. Bring {{ $labels.peer }} back.
-          runbook: docs/operations/hints-and-repair.md#hints
+          runbook: docs/concepts/replication.md#hints
 
       - alert: DSDBHintsExpire
         # If all hints are for paused nodes, the alert waits until they are about to expire.
@@ -129,7 +129,7 @@ groups:
           description: >-
             The oldest has reached {{ $value | humanizePercentage }} of [hinted-handoff] max-age, after which it is
             deleted. Bring its node back or replace it.
-          runbook: docs/operations/hints-and-repair.md#hints
+          runbook: docs/concepts/replication.md#hints
 
       - alert: DSDBDiskFull
         expr: min by (job, instance) (dsdb_disk_free_bytes - dsdb_disk_reserve_bytes) < 0
@@ -139,7 +139,7 @@ groups:
         annotations:
           summary: A disk of DSDB node {{ $labels.instance }} is full
           description: The node refuses points until there is space again. DROP and DELETE still work.
-          runbook: docs/operations/disks.md#full
+          runbook: docs/guides/disks.md#full
 
       - alert: DSDBDiskFillsUp
         # A disk that is more than half empty has time until the forecast is a better one.
@@ -154,7 +154,7 @@ groups:
         annotations:
           summary: A disk of DSDB node {{ $labels.instance }} will be full within four days
           description: So says the trend of the last six hours. Then the node refuses points.
-          runbook: docs/operations/disks.md#full
+          runbook: docs/guides/disks.md#full
 
       - alert: DSDBLoopLag
         expr: dsdb_loop_lag_seconds > 1
@@ -166,7 +166,7 @@ groups:
           description: >-
             Its event loop is blocked for {{ $value | humanizeDuration }} at a time: the machine is too small or busy,
             or a query takes too much.
-          runbook: docs/operations/queries.md
+          runbook: docs/guides/slow-queries.md
 
       - alert: DSDBFilesRunOut
         expr: process_open_fds / process_max_fds > 0.8 and on (job, instance) dsdb_build_info
@@ -176,7 +176,7 @@ groups:
         annotations:
           summary: DSDB node {{ $labels.instance }} has {{ $value | humanizePercentage }} of its files open
           description: Connections count, too. Look for clients that open a connection for each request.
-          runbook: docs/operations/troubleshoot.md
+          runbook: docs/guides/troubleshoot.md
 
       - alert: DSDBClockOff
         expr: max by (job) (dsdb_health_problems{check="clock"}) > 0
@@ -186,7 +186,7 @@ groups:
         annotations:
           summary: Clocks of the DSDB cluster {{ $labels.job }} are more than a second apart
           description: dsdb status names the node. Points without a time get that of the node they are sent to.
-          runbook: docs/operations/automatic-work.md#when-a-clock-is-wrong
+          runbook: docs/concepts/background-jobs.md#when-a-clock-is-wrong
 
       - alert: DSDBUnhealthy
         # All checks without an alert of their own, and without those that are settings to think about.
@@ -200,7 +200,7 @@ groups:
         annotations:
           summary: "/health of DSDB node {{ $labels.instance }} warns: {{ $labels.check }}"
           description: /health and dsdb status have the sentence that says what is wrong.
-          runbook: docs/operations/troubleshoot.md#what-a-check-means
+          runbook: docs/guides/troubleshoot.md#what-a-check-means
 
       - alert: DSDBCertificateEnds
         expr: dsdb_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -210,7 +210,7 @@ groups:
         annotations:
           summary: The TLS certificate of DSDB node {{ $labels.instance }} ends in {{ $value | humanizeDuration }}
           description: Renew {{ $labels.path }}, then reload the node. Where that was done, only the reload is missing.
-          runbook: docs/operations/security.md#tls
+          runbook: docs/guides/security.md#tls
 
       - alert: DSDBBackupLate
         # For clusters that are backed up every night; silent where dsdb backup was not used within four days.
@@ -221,4 +221,4 @@ groups:
         annotations:
           summary: The last backup of the DSDB cluster {{ $labels.job }} is {{ $value | humanizeDuration }} old
           description: Look at the output of dsdb backup where it runs.
-          runbook: docs/operations/back-up-and-restore.md#when-it-fails
+          runbook: docs/guides/back-up-and-restore.md#when-it-fails

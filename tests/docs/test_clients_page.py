@@ -1,4 +1,4 @@
-"""docs/clients.md and docs/python.md: the Python examples run, and the first names each client that a test runs."""
+"""Runs the examples of the pages about clients."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.live.daemons import Daemon
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-PAGE = (REPOSITORY / "docs" / "clients.md").read_text(encoding="utf-8")
+PAGE = (REPOSITORY / "docs" / "getting-started" / "clients.md").read_text(encoding="utf-8")
 LOGIN = {"u": "ann", "p": "her password"}
 
 
@@ -51,7 +51,7 @@ def test_the_python_examples_run(daemon: Daemon, number: int) -> None:
 
 @pytest.mark.slow
 def test_the_examples_of_the_manual_run(daemon: Daemon) -> None:
-    page = (REPOSITORY / "docs" / "python.md").read_text(encoding="utf-8")
+    page = (REPOSITORY / "docs" / "guides" / "python.md").read_text(encoding="utf-8")
     code = "\n".join(blocks(page, "python")).replace('"localhost"', f'"{daemon.address}"')
     environ = {**os.environ, "PYTHONPATH": str(REPOSITORY / "client")}
     subprocess.run([sys.executable, "-c", code], check=True, timeout=60, env=environ)

@@ -46,14 +46,14 @@ def error_classes(root: type[DSDBError]) -> list[type[DSDBError]]:
 
 def test_every_exit_code_is_described() -> None:
     codes = {kind.exit_code for kind in error_classes(StartError)} | {0}
-    table = part(page("docs/operations/troubleshoot.md"), "Exit codes of the daemon")
+    table = part(page("docs/guides/troubleshoot.md"), "Exit codes of the daemon")
     assert {int(cell) for cell in first_cells(table) if cell.isdigit()} == codes
 
 
 def test_exit_codes_without_a_restart_by_systemd_are_marked() -> None:
     unit = page("packaging/systemd/dsdb.service")
     (listed,) = re.findall(r"^RestartPreventExitStatus=(.*)$", unit, re.MULTILINE)
-    rows = part(page("docs/operations/troubleshoot.md"), "Exit codes of the daemon").splitlines()
+    rows = part(page("docs/guides/troubleshoot.md"), "Exit codes of the daemon").splitlines()
     told = {line.split("|")[1].strip(): line.split("|")[4].strip() for line in rows if re.match(r"\| \d", line)}
     assert {code for code, again in told.items() if again == "no"} == {*listed.split(), "0"}
     assert {code for code, again in told.items() if again == "yes"} == told.keys() - {*listed.split(), "0"}
@@ -88,23 +88,23 @@ def test_every_flag_of_the_daemon_is_described_for_the_commands_that_take_it() -
     ids=["shell", "demo", "report", "doctor"],
 )
 def test_every_flag_of_the_shell_is_described(title: str, flags: dict[str, object]) -> None:
-    described = named(first_cells(part(page("docs/shell.md"), title)))
+    described = named(first_cells(part(page("docs/reference/cli.md"), title)))
     assert described == {f"-{name}" for name in flags}
 
 
 def test_every_flag_of_status_is_described() -> None:
-    text = part(page("docs/shell.md"), "`dsdb status`").split(" Exit status")[0]
+    text = part(page("docs/reference/cli.md"), "`dsdb status`").split(" Exit status")[0]
     assert set(re.findall(r"`(-\w+)`", text)) == {f"-{name}" for name in SERVER_FLAGS}
 
 
 def test_every_command_and_flag_of_node_is_described() -> None:
-    described = named(first_cells(part(page("docs/shell.md"), "`dsdb node`")))
+    described = named(first_cells(part(page("docs/reference/cli.md"), "`dsdb node`")))
     assert {name.split()[0] for name in described} == {*NODE_COMMANDS, *(f"-{name}" for name in NODE_FLAGS)}
 
 
 def test_every_command_of_the_shell_is_described() -> None:
     listed = re.findall(r"^        ([a-z]+(?: size| into)?)\b", HELP.split("Everything else")[0], re.MULTILINE)
-    described = " ".join(named(first_cells(part(page("docs/shell.md"), "Commands inside the shell"))))
+    described = " ".join(named(first_cells(part(page("docs/reference/cli.md"), "Commands inside the shell"))))
     assert len(listed) > 10, HELP
     assert [command for command in listed if not re.search(rf"\b{command}\b", described)] == []
 
@@ -124,7 +124,7 @@ def test_every_health_check_is_explained() -> None:
     source = "\n".join(path.read_text(encoding="utf-8") for path in (REPOSITORY / "dsdbd").rglob("*.py"))
     names = set(re.findall(r'\b(?:Check|register_warnings)\(\s*"([a-z]+)"', source))
     assert len(names) > 10
-    assert named(first_cells(part(page("docs/operations/troubleshoot.md"), "What a check means"))) == names
+    assert named(first_cells(part(page("docs/guides/troubleshoot.md"), "What a check means"))) == names
 
 
 def test_the_drawing_of_the_packages_matches_the_import_contract() -> None:
@@ -133,20 +133,20 @@ def test_the_drawing_of_the_packages_matches_the_import_contract() -> None:
         for contract in tomllib.loads(page("pyproject.toml"))["tool"]["importlinter"]["contracts"]
         if contract["name"].startswith("floors")
     ]
-    drawing = section(page("ARCHITECTURE.md"), "Packages").split("```")[1]
+    drawing = section(page("docs/development/architecture.md"), "Packages").split("```")[1]
     drawn = [re.split(r"\s{2,}", line)[0] for line in drawing.strip().splitlines()]
     assert drawn == contract["layers"]
 
 
 def test_architecture_names_modules_that_exist() -> None:
-    names = set(re.findall(r"`([a-z_]+(?:/[a-z_]+)*/(?:[a-z_]+\.py)?)`", page("ARCHITECTURE.md")))
+    names = set(re.findall(r"`([a-z_]+(?:/[a-z_]+)*/(?:[a-z_]+\.py)?)`", page("docs/development/architecture.md")))
     assert len(names) > 15
     roots = (REPOSITORY, REPOSITORY / "dsdbd")
     assert [name for name in sorted(names) if not any((root / name).exists() for root in roots)] == []
 
 
 def test_recipes_name_code_that_exists() -> None:
-    quoted = " ".join(text for text in named([part(page("docs/development.md"), "Recipes")]) if "/" not in text)
+    quoted = " ".join(text for text in named([part(page("docs/development/README.md"), "Recipes")]) if "/" not in text)
     names = set(re.findall(r"\b(?:[A-Za-z]+_\w+|[A-Z][a-z]+[A-Z]\w+)\b", quoted))
     assert len(names) > 10
     code = " ".join(path.read_text(encoding="utf-8") for path in (REPOSITORY / "dsdbd").rglob("*.py"))
@@ -205,8 +205,8 @@ def program_texts() -> str:
     ("path", "title"),
     [
         ("reference/log.md", "Normal events"),
-        ("operations/troubleshoot.md", "What it says"),
-        ("operations/upgrade.md", "Log events"),
+        ("guides/troubleshoot.md", "What it says"),
+        ("guides/upgrade.md", "Log events"),
     ],
 )
 def test_quoted_messages_exist_in_the_source(path: str, title: str) -> None:

@@ -177,7 +177,7 @@ def test_make_has_the_targets_of_the_readme() -> None:
 
 
 def test_the_files_of_the_clustering_guide_are_valid(tmp_path: Path) -> None:
-    page = (REPOSITORY / "docs" / "operations" / "form-a-cluster.md").read_text(encoding="utf-8")
+    page = (REPOSITORY / "docs" / "getting-started" / "form-a-cluster.md").read_text(encoding="utf-8")
     (machines,) = blocks(section(page, "Three machines"), "toml")
     (settings,) = blocks(section(page, "Without the file"), "toml")
     cluster, single = tmp_path / "cluster.toml", tmp_path / "dsdb.conf"

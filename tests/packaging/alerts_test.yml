@@ -80,7 +80,7 @@ tests:
               summary: DSDB node a is down
               description: >-
                 Prometheus gets no answer. Others of the cluster store what the node misses for a limited time.
-              runbook: docs/operations/troubleshoot.md#a-node-does-not-start
+              runbook: docs/guides/troubleshoot.md#a-node-does-not-start
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 9m

@@ -54,7 +54,7 @@ def test_failed_writes_count_in_every_format() -> None:
 
 
 def test_the_page_for_operators_has_each_alert() -> None:
-    page = (REPOSITORY / "docs" / "operations" / "monitor.md").read_text(encoding="utf-8")
+    page = (REPOSITORY / "docs" / "guides" / "monitor.md").read_text(encoding="utf-8")
     rows = [line.split("|") for line in part(page, "Prometheus").splitlines() if line.startswith("| `")]
     severities = dict(re.findall(r"- alert: (\w+)$.*?severity: (\w+)$", ALERTS, re.MULTILINE | re.DOTALL))
     assert {name: row[2].strip() for row in rows for name in named([row[1]])} == severities

@@ -125,7 +125,7 @@ class DiskMarks:
                 return message
         return (
             f"{message.rstrip('.')}. Keep this node's directories. Wherever you move them, their points can be copied "
-            f"into a running cluster (see docs/operations/recover-data.md): {import_command(data, wal)}"
+            f"into a running cluster (see docs/guides/recover-data.md): {import_command(data, wal)}"
         )
 
     @property

@@ -1,4 +1,4 @@
-"""A node loses its metadata directory, and is brought back as docs/operations/recover-data.md describes."""
+"""A node loses its metadata directory, and is brought back as docs/guides/recover-data.md describes."""
 
 from __future__ import annotations
 

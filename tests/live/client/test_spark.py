@@ -54,7 +54,7 @@ def test_the_job_of_the_manual_runs_without_a_node(spark: Any, cluster: Cluster)
     ]
     assert first.write("\n".join(lines), db="telegraf", precision="s", consistency="all").status == 204
     second.kill()
-    job = blocks((REPOSITORY / "docs" / "spark.md").read_text(), "python")[0]
+    job = blocks((REPOSITORY / "docs" / "guides" / "spark.md").read_text(), "python")[0]
     url = f"{second.address}/telegraf {third.address}"
     exec(job.replace("any-node/telegraf", url).replace("00:00:00Z", "00:00:00+09:00"), {})
     days = first.rows("SELECT p99 FROM cpu_daily GROUP BY host", db="telegraf", epoch="s")

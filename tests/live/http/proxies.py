@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
     from pathlib import Path
 
-_MANUAL = REPOSITORY / "docs" / "operations" / "proxies.md"
+_MANUAL = REPOSITORY / "docs" / "guides" / "high-availability.md"
 _NGINX_TEMPORARY_PATHS = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
 
 

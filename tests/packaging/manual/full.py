@@ -93,7 +93,7 @@ def test_accept_lost_data_keeps_the_cluster_file(cluster: list[Host]) -> None:
     host.run("service dsdb stop; rm -r /var/lib/dsdb/data /var/lib/dsdb/wal; service dsdb start")
     flag = re.search(r"-accept-lost-data=\d+", host.wait_for("dsdb status || true", "-accept-lost-data="))
     assert flag
-    host.run(fill(block("operations/disks", "-accept-lost-data=7"), {"-accept-lost-data=7": flag[0]}))
+    host.run(fill(block("guides/disks", "-accept-lost-data=7"), {"-accept-lost-data=7": flag[0]}))
     assert "-cluster /etc/dsdb/cluster.toml" in host.run(f"ps -ww -o args= -p $({MAIN_PID})")
     assert "accept-lost-data" not in host.run("cat /etc/default/dsdb")
     host.wait_for(HEALTHY)
@@ -101,10 +101,10 @@ def test_accept_lost_data_keeps_the_cluster_file(cluster: list[Host]) -> None:
 
 
 def test_renew_the_secret_and_invite_a_node(site: procedures.Site, cluster: list[Host]) -> None:
-    read = command("operations/security", "sudo cat /var/lib/dsdb/meta/cluster.secret")
+    read = command("guides/security", "sudo cat /var/lib/dsdb/meta/cluster.secret")
     old = cluster[0].run(read)
     cluster[0].wait_for(HEALTHY)
-    assert "stale" in cluster[0].run(command("operations/security", "dsdb node renew-secret"))
+    assert "stale" in cluster[0].run(command("guides/security", "dsdb node renew-secret"))
     (new,) = {host.run(read) for host in cluster}
     assert new != old
     for host in cluster:
@@ -135,7 +135,7 @@ def test_scheduled_backups_to_s3_and_to_a_directory(fresh: Host) -> None:
 
 
 def test_export_and_import_parquet(fresh: Host) -> None:
-    fresh.run(fill(command("operations/export", "-format parquet"), {"plant": "telegraf"}))
+    fresh.run(fill(command("guides/export", "-format parquet"), {"plant": "telegraf"}))
     fresh.run("dsdb -execute 'DROP DATABASE telegraf'; dsdb import out")
     wait_for_points(fresh)
 
@@ -145,10 +145,10 @@ def test_import_after_the_metadata_is_lost(fresh: Host) -> None:
     fresh.run(f"kill -KILL $({MAIN_PID}); service dsdb stop; rm -r /var/lib/dsdb/meta")
     assert fresh.attempt("service dsdb start").status != 0
     assert "dsdb import" in fresh.run("tail -n 5 /var/log/dsdb/dsdb.log")
-    fresh.run(block("operations/recover-data", "/var/lib/dsdb/old"))
+    fresh.run(block("guides/recover-data", "/var/lib/dsdb/old"))
     wait_for_points(fresh)
     wait_for_points(fresh, "in_the_wal")
-    fresh.run(block("operations/recover-data", "ALTER RETENTION POLICY"))
+    fresh.run(block("guides/recover-data", "ALTER RETENTION POLICY"))
 
 
 def test_ordinary_user_finds_a_node_with_tls(fresh: Host) -> None:

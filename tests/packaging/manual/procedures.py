@@ -14,10 +14,10 @@ from pathlib import Path
 from tests.packaging.hosts import GATEWAY, Host, Network, network
 from tests.packaging.manual.pages import block, command, fill
 
-INSTALL = "operations/install"
-FORM = "operations/form-a-cluster"
-BACKUP = "operations/back-up-and-restore"
-TROUBLESHOOT = "operations/troubleshoot"
+INSTALL = "getting-started/install"
+FORM = "getting-started/form-a-cluster"
+BACKUP = "guides/back-up-and-restore"
+TROUBLESHOOT = "guides/troubleshoot"
 NAMES = [f"influx{number}" for number in range(1, 7)]
 POINTS = 50
 _VALUES_SUM = sum(range(POINTS))

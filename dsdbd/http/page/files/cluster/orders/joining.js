@@ -13,7 +13,7 @@ export function joining({status}) {
     return [
       h("p", {}, "The nodes listen on this machine only. For a cluster of several machines give each node an address "
         + "that the others reach: bind-address in [meta] and [http] of /etc/dsdb/dsdb.conf. The steps are in "
-        + "docs/operations/form-a-cluster.md."),
+        + "docs/getting-started/form-a-cluster.md."),
       h("p", {}, "A further node on this machine needs a configuration with its own directories and ports:"),
       snippet(`dsdbd -config other.conf -join ${join}`, "command that starts a further node"),
     ];
