@@ -7,7 +7,7 @@ import time
 from dataclasses import dataclass, field
 
 from dsdb_cli.errors import UsageError
-from dsdb_cli.importing.tables.options import TableOptions
+from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.server.client import Credentials
 from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS, parse_time
 

@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Any
 
 from dsdb_cli.importing.source import SourceError
+from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.csv.values import ColumnValues
 from dsdb_cli.importing.tables.names import unused_name, wanted_type
-from dsdb_cli.importing.tables.options import TableOptions
 
 
 class Fields:

@@ -22,9 +22,9 @@ import pyarrow.compute as pc
 from pyarrow import csv as arrow_csv
 
 from dsdb_cli.importing.source import SourceError
+from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.arrays import matches
 from dsdb_cli.importing.tables.csv.layout import Layout, csv_reader, find_layout, header_names, is_value
-from dsdb_cli.importing.tables.options import TableOptions
 from dsdb_cli.importing.tables.times.column_names import is_time_name
 from dsdb_cli.importing.text_input import open_text
 from dsdbd.model.columns import Int64s

@@ -12,13 +12,13 @@ import pyarrow as pa
 from dsdb_cli.importing.kinds import Input
 from dsdb_cli.importing.options import SourceOptions
 from dsdb_cli.importing.source import Mistake, Skipped, SourceError
+from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.arrays import matches
 from dsdb_cli.importing.tables.csv.fields import Fields
 from dsdb_cli.importing.tables.csv.layout import DELIMITER_NAMES, find_layout, is_value
 from dsdb_cli.importing.tables.csv.plan import HeaderPlan
 from dsdb_cli.importing.tables.csv.reader import WINDOWS, Block, CsvReader
 from dsdb_cli.importing.tables.names import require_columns
-from dsdb_cli.importing.tables.options import TableOptions
 from dsdb_cli.importing.tables.rows import Rows, rejected_rows
 from dsdb_cli.importing.tables.table_source import TableSource
 from dsdb_cli.importing.tables.times.stated_zone import zone_in_names, zone_warning

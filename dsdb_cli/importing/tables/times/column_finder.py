@@ -9,8 +9,8 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.arrays import integers, matches, to_ascii
-from dsdb_cli.importing.tables.options import TableOptions
 from dsdb_cli.importing.tables.times import patterns
 from dsdb_cli.importing.tables.times.column_names import (
     CLOCK_WORD,

@@ -9,8 +9,8 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.arrays import first_of, integers, matches, to_ascii, to_numpy
-from dsdb_cli.importing.tables.options import TableOptions
 from dsdb_cli.importing.tables.times import patterns
 from dsdb_cli.importing.tables.times.epochs import EXCEL, NUMBER, UNIT_NAMES, Magnitudes, epoch_times, split_number
 from dsdb_cli.importing.tables.times.parts import Times, captured, times_of_parts, zone_offset_s

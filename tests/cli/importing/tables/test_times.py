@@ -8,7 +8,7 @@ import pyarrow as pa
 import pytest
 
 from dsdb_cli.importing.source import SourceError
-from dsdb_cli.importing.tables.options import TableOptions
+from dsdb_cli.importing.table_options import TableOptions
 from dsdb_cli.importing.tables.times.strings import TimeStrings
 from tests.cli.importing.tables.reading import read_text
 
