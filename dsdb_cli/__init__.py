@@ -1,13 +1,13 @@
-"""`dsdb`: the interactive shell, commands for the cluster, and a front door to the daemon's program.
+"""The `dsdb` CLI: the interactive shell, the cluster commands, and a wrapper for the daemon's commands.
 
-``main`` asks ``dispatch`` which program a command line means. A command of the daemon (``run``, ``config``, ``backup``
-…) replaces the process by ``dsdbd``; everything else is a client that speaks HTTP only, so that it works from any
-machine and with InfluxDB 1.x.
+``main`` uses ``dispatch`` to select the program for a command line. A daemon command (``run``, ``config``, ``backup``
+…) replaces the process with ``dsdbd``. Everything else is an HTTP client, so it works from any host and with InfluxDB
+1.x.
 
-- ``server``: finds a server, connects, sends requests and repeats them.
-- ``shell``: lines of input become commands and statements, on a terminal, from a pipe or from ``-execute``.
-- ``commands``: `dsdb status`, `dsdb node`, `dsdb demo` and `dsdb -import`.
-- ``output``: answers as text, byte for byte as InfluxDB's shell prints them, because scripts compare them.
+- ``server``: finds a server, connects, and sends and retries requests.
+- ``shell``: runs commands and statements from a terminal, a pipe or ``-execute``.
+- ``commands``: subcommands such as `dsdb status`, `dsdb node`, `dsdb demo` and `dsdb -import`.
+- ``output``: formats results byte for byte like InfluxDB's shell, because scripts depend on that output.
 
-A shell is to start fast: a module that only one command needs is imported there.
+To keep startup fast, a module that only one command needs is imported inside that command.
 """

@@ -1,4 +1,4 @@
-"""Chooses the program that a command line of `dsdb` means, and finds the daemon's program."""
+"""Selects the program that handles a `dsdb` command line, and locates the daemon executable."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from dsdb_cli.flags import Kind, flag_name
 
 DAEMON = "dsdbd"
 START = "start"
-"""The command of Trueno that starts a node: ``start -h NAME --cluster FILE``."""
+"""The Trueno-compatible command that starts a node: ``start -h NAME --cluster FILE``."""
 DAEMON_COMMANDS = frozenset({START, "config", "run", "version", "backup", "restore", "report", "doctor", "help"})
 DAEMON_FLAGS = frozenset({"config", "join", "hostname", "cluster", "pidfile", "cpuprofile", "memprofile"})
 
@@ -23,7 +23,7 @@ _HOST = re.compile(r"^--?(h|host)(?=$|=)")
 
 
 class Program(Enum):
-    """A program that a command line can mean."""
+    """A program that a `dsdb` command line can select."""
 
     SHELL = "shell"
     DAEMON = "daemon"
@@ -39,7 +39,7 @@ CLI_COMMANDS = frozenset(program.value for program in Program if program not in 
 
 
 def _first_argument(words: Sequence[str], shell_flags: Mapping[str, Kind]) -> int:
-    """The index of the first word that is neither a flag of the shell nor the value of one."""
+    """Return the index of the first argument that is neither a shell flag nor a flag's value."""
     index = 0
     while index < len(words) and (kind := shell_flags.get(flag_name(words[index]) or "")) is not None:
         index += 1 if kind is Kind.SWITCH or "=" in words[index] else 2
@@ -47,7 +47,7 @@ def _first_argument(words: Sequence[str], shell_flags: Mapping[str, Kind]) -> in
 
 
 def command_first(words: Sequence[str], shell_flags: Mapping[str, Kind]) -> Sequence[str]:
-    """The same words with the command moved before the flags: ``dsdb -ssl status`` becomes ``dsdb status -ssl``."""
+    """Return the arguments with the command moved to the front: ``-ssl status`` becomes ``status -ssl``."""
     index = _first_argument(words, shell_flags)
     if index < len(words) and words[index] in DAEMON_COMMANDS | CLI_COMMANDS:
         return [words[index], *words[:index], *words[index + 1 :]]
@@ -55,9 +55,9 @@ def command_first(words: Sequence[str], shell_flags: Mapping[str, Kind]) -> Sequ
 
 
 def choose_program(words: Sequence[str], shell_flags: Mapping[str, Kind]) -> Program:
-    """The program for the words after ``dsdb``, by the first word or by a flag that only the daemon has.
+    """Select the program from the first argument, or from a flag that only the daemon accepts.
 
-    The value of a flag does not count as a flag, so ``-execute -config`` means the shell.
+    A flag's value is not treated as a flag, so ``-execute -config`` selects the shell.
     """
     first = words[0] if words else ""
     if first in DAEMON_COMMANDS:
@@ -71,16 +71,19 @@ def choose_program(words: Sequence[str], shell_flags: Mapping[str, Kind]) -> Pro
 
 
 def daemon_words(words: Sequence[str]) -> list[str]:
-    """The words for the daemon's program: ``start`` is its ``run``, and ``-h`` there the name of this machine."""
+    """Translate arguments for the daemon: ``start`` becomes ``run``, and its ``-h`` flag becomes ``-hostname``."""
     if words[:1] != [START]:
         return list(words)
-    # Without a name behind it, -h asks for help.
+    # As the last argument, -h has no value and requests help.
     named = [_HOST.sub("-hostname", word) for word in words[1:-1]]
     return ["run", *named, *(re.sub(r"^--?h(ost)?=", "-hostname=", word) for word in words[1:][-1:])]
 
 
 def daemon_candidates(program: str, executable: str, on_path: str | None) -> list[Path]:
-    """Possible paths of the daemon's program: beside this one, beside its link's target or the interpreter, in PATH."""
+    """Return the candidate paths of the daemon executable.
+
+    The candidates are next to this program, next to its symlink target, next to the interpreter, and in PATH.
+    """
     candidates = []
     if os.sep in program:
         candidates += [Path(program).absolute().with_name(DAEMON), Path(program).resolve().with_name(DAEMON)]
@@ -91,8 +94,8 @@ def daemon_candidates(program: str, executable: str, on_path: str | None) -> lis
 
 
 def find_daemon(is_program: Callable[[Path], bool] = lambda path: os.access(path, os.X_OK)) -> Path:
-    """Path of the daemon's program. Raises ShellError when there is none."""
-    import shutil  # only this function needs it; a shell is to start fast
+    """Return the path of the daemon executable. Raises ShellError if it cannot be found."""
+    import shutil  # imported here to keep startup fast
 
     for candidate in daemon_candidates(sys.argv[0], sys.executable, shutil.which(DAEMON)):
         if is_program(candidate):
@@ -104,11 +107,11 @@ def find_daemon(is_program: Callable[[Path], bool] = lambda path: os.access(path
 
 
 def become_daemon(words: Sequence[str]) -> NoReturn:
-    """Replace this process by the daemon with the same words. Raises ShellError when that cannot be done."""
+    """Replace this process with the daemon, passing on the arguments. Raises ShellError on failure."""
     program = find_daemon()
     sys.stdout.flush()
     sys.stderr.flush()
     try:
-        os.execv(program, [DAEMON, *daemon_words(words)])  # noqa: S606 - the user asked for that program
+        os.execv(program, [DAEMON, *daemon_words(words)])  # noqa: S606 - the user requested this program
     except OSError as error:
         raise ShellError(f"Cannot start {program}: {error.strerror}") from error

@@ -1,14 +1,15 @@
-"""Errors of the shell: each carries the message for the user and the exit status.
+"""The CLI's exceptions. Each carries a message for the user and an exit status.
 
 ::
 
     DSDBError
     └── ShellError              exit 1
-        ├── UsageError          exit 2   the command line itself is wrong
-        ├── ConnectionFailed             no server answered at the address
+        ├── UsageError          exit 2   the command line is invalid
+        ├── ConnectionFailed             the server is unreachable
         ├── BadAnswer                    the peer is not a DSDB or InfluxDB 1.x server
-        │   └── NeedsTls                 it is one that speaks TLS only
-        └── RequestRefused               the server answered with an error
+        │   └── NeedsTls                 the server requires TLS
+        ├── StaleResult                  the result may be out of date
+        └── RequestRefused               the server returned an error
 """
 
 from __future__ import annotations
@@ -24,9 +25,9 @@ EXIT_INTERRUPTED = 130
 
 
 class ShellError(DSDBError):
-    """Root of the errors that the shell itself reports.
+    """Base class of the errors that the CLI reports.
 
-    ``retryable``: the same request may succeed a moment later.
+    ``retryable`` is True if the same request may succeed shortly afterwards.
     """
 
     exit_code: ClassVar[int] = 1
@@ -35,32 +36,32 @@ class ShellError(DSDBError):
 
     @property
     def message(self) -> str:
-        """The sentence for the user, which may hold names and texts of a server."""
+        """The message for the user, with control characters escaped because it may contain text from a server."""
         return shown_lines(super().message)
 
 
 class UsageError(ShellError):
-    """The command line cannot be understood."""
+    """The command line is invalid."""
 
     exit_code = 2
     code = "usage"
 
 
 class ConnectionFailed(ShellError):
-    """No server answered; the message names the address and the reason."""
+    """The server is unreachable. The message contains the address and the reason."""
 
     code = "connection_failed"
     retryable = True
 
 
 class BadAnswer(ShellError):
-    """The answer cannot come from a DSDB or InfluxDB 1.x server."""
+    """The response did not come from a DSDB or InfluxDB 1.x server."""
 
     code = "bad_answer"
 
 
 class NeedsTls(BadAnswer):
-    """The server speaks TLS, and was asked without."""
+    """A plain HTTP request was sent to a server that requires TLS."""
 
     code = "needs_tls"
 
@@ -73,10 +74,10 @@ class StaleResult(ShellError):
 
 
 class RequestRefused(ShellError):
-    """The server answered a request with an error.
+    """The server returned an error response.
 
-    ``status`` is the HTTP status, ``error_code`` the code in the answer, ``retry_after_s`` the wait the server asked
-    for, None when it asked for none.
+    ``status`` is the HTTP status and ``error_code`` is the error code in the response. ``retry_after_s`` is the delay
+    that the server requested, or None.
     """
 
     code = "refused"
@@ -90,7 +91,7 @@ class RequestRefused(ShellError):
 
 
 def run_program(program: str, command: Callable[[], int], unnamed_file: str = "a file") -> int:
-    """Run a program that `dsdb` starts by its name; prints the error that ends it, and returns the exit code."""
+    """Run a `dsdb` subcommand and return its exit code. If the subcommand fails, print the error."""
     try:
         return command()
     except UsageError as error:

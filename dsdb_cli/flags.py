@@ -29,26 +29,26 @@ _FALSE = frozenset({"0", "f", "F", "false", "FALSE", "False"})
 
 @dataclass(frozen=True, slots=True)
 class Parsed:
-    """Values of the flags that were given, by name, and the words after them."""
+    """A parsed command line: the flag values by name, and the remaining arguments."""
 
     values: Mapping[str, Value]
     rest: tuple[str, ...]
 
     def text(self, name: str, default: str = "") -> str:
-        """Value of a TEXT flag."""
+        """Return the value of a string flag, or ``default`` if the flag was not given."""
         return str(self.values.get(name, default))
 
     def integer(self, name: str, default: int = 0) -> int:
-        """Value of an INTEGER flag."""
+        """Return the value of an integer flag, or ``default`` if the flag was not given."""
         return int(self.values.get(name, default))
 
     def switch(self, name: str) -> bool:
-        """Value of a SWITCH flag; off when it was not given."""
+        """Return the value of a boolean flag, or False if the flag was not given."""
         return bool(self.values.get(name, False))
 
 
 def flag_name(word: str) -> str | None:
-    """Name in ``-name``, ``--name`` or ``-name=value``; None when the word is not a flag."""
+    """Return the name in ``-name``, ``--name`` or ``-name=value``, or None if the argument is not a flag."""
     if len(word) < 2 or word[0] != "-" or word == "--":
         return None
     return word.removeprefix("-").removeprefix("-").partition("=")[0]

@@ -1,4 +1,4 @@
-"""Entry point of `dsdb`: runs the shell, one of its commands, or the daemon's program."""
+"""Entry point of `dsdb`: runs the shell, a subcommand, or the daemon."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _ESCAPE = "backslashreplace"
 def main() -> None:
     """Run the command line and exit with its status."""
     hide_passwords()
-    # Characters that the terminal cannot show, and input that is not text, must not end a command.
+    # A command must not fail on characters that the terminal cannot display, or on input that is not valid text.
     for stream, errors in ((sys.stdin, "surrogateescape"), (sys.stdout, _ESCAPE), (sys.stderr, _ESCAPE)):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors=errors)
@@ -35,7 +35,7 @@ def main() -> None:
 
 
 def run(words: Sequence[str]) -> int:
-    """Run the words after ``dsdb``; returns the exit status: 0, 1 after an error, 2 for a wrong command line."""
+    """Run ``dsdb`` and return the exit status: 0 on success, 1 on error, 2 for an invalid command line."""
     words = command_first(words, SHELL_FLAGS)
     try:
         status = _run_program(words)
@@ -51,7 +51,7 @@ def run(words: Sequence[str]) -> int:
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED
     except BrokenPipeError:
-        # The reader of a pipe has ended. The interpreter flushes the buffered rest at exit, which must not fail again.
+        # The reader has closed the pipe. Redirect stdout, so that the interpreter's final flush does not fail too.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 1
 
@@ -90,7 +90,7 @@ def _run_program(words: Sequence[str]) -> int:
 
 
 def run_shell(options: ShellOptions) -> int:
-    """Run an import, the statements of a flag or pipe, or the interactive shell; returns the exit status."""
+    """Run an import, the statements from a flag or pipe, or the interactive shell, and return the exit status."""
     if options.show_help:
         print(help_texts.USAGE, end="")
         return 0
@@ -125,7 +125,7 @@ def run_shell(options: ShellOptions) -> int:
 def _run_statements(session: Session, statements: Iterable[str]) -> int:
     """Run statements until one fails. Results and the error go to standard output, as in InfluxDB's shell.
 
-    The error's reason goes to standard error too, unless both are the terminal, which would show it twice.
+    The error is also written to standard error, unless both streams are terminals, where it would appear twice.
     """
     for statement in statements:
         if not session.run(statement):

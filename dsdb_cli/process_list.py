@@ -1,4 +1,4 @@
-"""Hides the passwords of the command line in the list of processes, which every user of the machine can read."""
+"""Hides command-line passwords from the process list, which every user on the host can read."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from dsdb_cli.shell.history import holds_secret
 
 _PROCESS = Path("/proc/self")
 _LOGIN = re.compile(rb"(https?://[^/:@]*:)([^/]*)(@.*)", re.DOTALL)
-"""An address with user name and password."""
+"""Matches a URL that contains a user name and password."""
 _ARGUMENTS_START = 48
-"""Number of the field of /proc/PID/stat with the address of the command line; see proc(5)."""
+"""The number of the /proc/PID/stat field that holds the address of the command line; see proc(5)."""
 
 
 def hide_passwords() -> None:
-    """Overwrite the passwords in the memory that the kernel lists; on systems without /proc they stay visible."""
+    """Overwrite the passwords in this process's argument memory. On systems without /proc they remain visible."""
     with contextlib.suppress(OSError, ValueError):
         listed = (_PROCESS / "cmdline").read_bytes()
         hidden = without_passwords(listed)
         if hidden == listed:
             return
-        # The program's name, the second field, may hold spaces and brackets; the third follows it.
+        # The second field, the program name, may contain spaces and parentheses, so split after it.
         fields = (_PROCESS / "stat").read_text().rpartition(")")[2].split()
         with (_PROCESS / "mem").open("r+b", buffering=0) as memory:
             memory.seek(int(fields[_ARGUMENTS_START - 3]))
@@ -30,7 +30,7 @@ def hide_passwords() -> None:
 
 
 def without_passwords(command_line: bytes) -> bytes:
-    """The arguments, each ended by a zero byte, with secrets replaced by ``x`` and zeros of the same length."""
+    """Return the NUL-separated command line with each secret masked, preserving the length."""
     words = command_line.split(b"\0")
     for index, word in enumerate(words):
         flag, equals, value = word.partition(b"=")

@@ -1,6 +1,6 @@
-r"""Shows text that came from a server to people: what would command the terminal is printed as an escape such as \x1b.
+r"""Escapes terminal control characters, such as \x1b, in text from a server before it is shown to the user.
 
-Output for programs, CSV and JSON, stays as it is.
+Machine-readable output (CSV and JSON) is not escaped.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-# Control characters, and those that turn the direction of the text around them.
+# Control characters, and the Unicode characters that change the text direction.
 _COMMANDS = r"\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069"
 _IN_CELL = re.compile(f"[{_COMMANDS}]")
 _IN_LINES = re.compile(rf"(?![\n\t])[{_COMMANDS}]")
@@ -17,17 +17,17 @@ _NAMED = {"\t": "\\t", "\n": "\\n", "\r": "\\r"}
 
 
 def shown(text: str) -> str:
-    """``text`` in one line of a table."""
+    """Escape all control characters in ``text``, so that it fits on one line of a table."""
     return text if text.isprintable() else _IN_CELL.sub(_escape, text)
 
 
 def shown_lines(text: str) -> str:
-    """``text`` of one line or more: line ends and tabs stay."""
+    """Escape the control characters in ``text``, except newlines and tabs."""
     return _IN_LINES.sub(_escape, text)
 
 
 def shown_document(value: Any) -> Any:
-    """A JSON document with every text in it as ``shown`` gives it."""
+    """Return a copy of a JSON document with the control characters in every string value escaped."""
     if isinstance(value, Mapping):
         return {key: shown_document(member) for key, member in value.items()}
     if isinstance(value, list):

@@ -1,4 +1,4 @@
-"""`dsdb demo`: runs a cluster of daemons on this machine until the user ends it."""
+"""`dsdb demo`: runs a local cluster of daemons until the user stops it."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ _LOG_TAIL_BYTES = 64 << 10
 
 
 def run_demo(words: Sequence[str]) -> int:
-    """Run a cluster until it is interrupted; exit status 0, or 1 when it did not start or every node ended."""
+    """Run a demo cluster until it is interrupted. Return 0, or 1 if every node has exited."""
     parsed = parse_flags(FLAGS, words)
     if parsed.rest:
         raise UsageError(f"unknown arguments: {' '.join(parsed.rest)}")
@@ -76,7 +76,7 @@ def run_demo(words: Sequence[str]) -> int:
             for number, (port, meta_port) in enumerate(ports, 1)
         ]
         cluster = Cluster(daemon, plans, signals)
-        # Should the interpreter exit without the block below, the daemons must end, too.
+        # Kill the daemons even if the interpreter exits without running the finally block below.
         atexit.register(cluster.kill)
         try:
             return _run(cluster, signals, keep=keep)
@@ -107,7 +107,7 @@ def _run(cluster: Cluster, signals: Signals, *, keep: bool) -> int:
 
 @dataclass(slots=True)
 class Signals:
-    """Number of signals to end; counted instead of raised, so that no step is interrupted halfway."""
+    """The number of termination signals received. Counting them instead of raising avoids interrupting a step."""
 
     count: int = 0
 
@@ -130,25 +130,25 @@ class Cluster:
 
     @property
     def process_ids(self) -> list[int]:
-        """Process id of each node."""
+        """The process ID of each node."""
         return [node.process.pid for node in self._nodes]
 
     @property
     def running(self) -> bool:
-        """Whether any node still runs."""
+        """True if at least one node is still running."""
         return any(node.process.poll() is None for node in self._nodes)
 
     def start(self) -> None:
-        """Start the nodes one after the other and wait until each lists all of them, or a signal arrives.
+        """Start the nodes in order and wait until each node lists all members, or until a signal arrives.
 
-        Raises ShellError with the tail of the log of a node that ended or was not ready in time.
+        Raises ShellError, with the last lines of the node's log, if a node exits or does not become ready in time.
         """
         deadline_s = time.monotonic() + START_TIMEOUT_S
         for index, plan in enumerate(self.plans):
             if self._signals.count:
                 return
             self._launch(plan)
-            # The first node forms the cluster; each further node joins when the one before is a member.
+            # The first node bootstraps the cluster. Each later node is started once the previous node has joined.
             self._wait_for(self._nodes[-1], index + 1, deadline_s)
         for node in self._nodes:
             self._wait_for(node, len(self.plans), deadline_s)
@@ -194,7 +194,7 @@ class Cluster:
             client.close()
 
     def ended(self) -> list[str]:
-        """A sentence for each node that ended since the last call."""
+        """Return a message for each node that has exited since the last call."""
         sentences = []
         for node in self._nodes:
             status = node.process.poll()
@@ -204,19 +204,19 @@ class Cluster:
         return sentences
 
     def stop(self) -> None:
-        """Terminate every node, and kill those that do not end in time; no process is left on return."""
+        """Terminate all nodes, and kill any node that does not exit in time."""
         for node in reversed(self._nodes):
             if node.process.poll() is None:
                 node.process.terminate()
         deadline_s = time.monotonic() + STOP_TIMEOUT_S
         signals_before = self._signals.count
-        # A further Ctrl-C ends the wait.
+        # A second Ctrl-C skips the wait.
         while self.running and time.monotonic() < deadline_s and self._signals.count == signals_before:
             time.sleep(POLL_S)
         self.kill()
 
     def kill(self) -> None:
-        """Kill every node that still runs."""
+        """Kill every node that is still running."""
         for node in self._nodes:
             if node.process.poll() is None:
                 node.process.kill()
@@ -225,7 +225,7 @@ class Cluster:
 
 @contextlib.contextmanager
 def _count_signals() -> Iterator[Signals]:
-    """Count Ctrl-C, SIGTERM and SIGHUP, a closed terminal, alike."""
+    """Count SIGINT, SIGTERM and SIGHUP signals while the context is active."""
     signals = Signals()
 
     def count_signal(number: int, frame: FrameType | None) -> None:
@@ -258,7 +258,7 @@ def _log_tail(plan: NodePlan) -> str:
 
 
 def _is_free(port: int) -> bool:
-    # Bound on all addresses: clients could reach a server that listens on any of them.
+    # Bind to all interfaces, so that a server listening on any of them is detected.
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:

@@ -1,4 +1,4 @@
-"""Plans a demo cluster: ports, configuration files, environment, the text for the user. Pure."""
+"""Pure functions that plan a demo cluster: its ports, configuration files, environment and welcome text."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ DEFAULT_BASE_PORT = 8088
 PORT_STEP = 100
 META_PORT_OFFSET = 3
 MAX_NODES = 9
-"""More nodes on one machine show nothing new."""
+"""The maximum size of a demo cluster. More nodes on one host would demonstrate nothing new."""
 
 
 @dataclass(frozen=True, slots=True)
 class NodePlan:
-    """Ports and directory of a node: ``port`` serves HTTP and Raft, ``meta_port`` accepts nodes that join."""
+    """The ports and directory of a demo node. ``port`` serves HTTP and Raft; ``meta_port`` accepts join requests."""
 
     number: int
     port: int
@@ -34,12 +34,12 @@ class NodePlan:
 
     @property
     def meta_address(self) -> str:
-        """``host:port`` of the metadata's HTTP API."""
+        """``host:port`` of the meta HTTP API."""
         return f"{HOST}:{self.meta_port}"
 
     @property
     def log_path(self) -> Path:
-        """File with the daemon's output."""
+        """The file that receives the daemon's output."""
         return self.directory / "dsdbd.log"
 
     @property
@@ -51,9 +51,10 @@ class NodePlan:
 def plan_ports(
     count: int, base_port: int | None, is_free: Callable[[int], bool], free_port: Callable[[], int]
 ) -> list[tuple[int, int]]:
-    """(port, meta port) of each node: 8088 and 8091, 8188 and 8191, … where they are free, else any free ports.
+    """Return the (port, meta port) pair of each node: 8088 and 8091, 8188 and 8191, and so on.
 
-    With a ``base_port`` given the row begins there, and a taken port raises UsageError.
+    A pair that is in use is replaced with arbitrary free ports. If ``base_port`` is given, the sequence starts there
+    and a port that is in use raises UsageError.
     """
     base = base_port if base_port is not None else DEFAULT_BASE_PORT
     wanted = [(base + PORT_STEP * index, base + PORT_STEP * index + META_PORT_OFFSET) for index in range(count)]
@@ -69,7 +70,7 @@ def plan_ports(
 
 
 def config_text(plan: NodePlan) -> str:
-    """The node's configuration file."""
+    """Return the contents of the node's configuration file."""
 
     def directory(name: str) -> str:
         path = str(plan.directory / name)
@@ -104,7 +105,7 @@ pgsql-bind-address = ""
 
 
 def daemon_environment(environ: Mapping[str, str]) -> dict[str, str]:
-    """The environment of the daemons, without variables that would override the configuration of every node."""
+    """Return the environment for the daemons, without the variables that would override their configuration."""
     prefixes = ("DSDB_", "INFLUXDB_")
     return {
         name: value for name, value in environ.items() if not name.startswith(prefixes) or name.startswith("DSDB_LOG_")
@@ -112,7 +113,7 @@ def daemon_environment(environ: Mapping[str, str]) -> dict[str, str]:
 
 
 def missing_servers(response: Response, count: int) -> str | None:
-    """The reason why SHOW SERVERS does not show a complete cluster of ``count`` nodes yet; None when it does."""
+    """Return the reason why SHOW SERVERS does not yet list all ``count`` nodes, or None if it lists them all."""
     error = response.first_error()
     if error is not None:
         return error
@@ -124,12 +125,12 @@ def missing_servers(response: Response, count: int) -> str | None:
 
 
 def counted(nodes: int) -> str:
-    """A number of nodes in words."""
+    """Format a node count, such as "one node" or "3 nodes"."""
     return "one node" if nodes == 1 else f"{nodes} nodes"
 
 
 def welcome_lines(plans: Sequence[NodePlan], process_ids: Sequence[int], keep: bool) -> list[str]:
-    """Addresses, logs and commands to try, shown once the cluster runs."""
+    """Return the addresses, log paths and example commands that are printed once the cluster is running."""
     rows = [("node", "http", "join address", "process", "log")]
     rows += [
         (str(plan.number), plan.address, plan.meta_address, str(pid), str(plan.log_path))
@@ -143,7 +144,7 @@ def welcome_lines(plans: Sequence[NodePlan], process_ids: Sequence[int], keep: b
         f"  dsdb -port {first.port}",
         f"  dsdb -port {first.port} -execute 'CREATE DATABASE demo'",
         f"  curl -i -XPOST 'http://{first.address}/write?db=demo' --data-binary 'cpu,host=a value=0.64'",
-        f"  dsdb -port {last.port} -database demo -execute 'SELECT * FROM cpu'",  # noqa: S608 - words on a screen
+        f"  dsdb -port {last.port} -database demo -execute 'SELECT * FROM cpu'",  # noqa: S608 - only printed
         f"  dsdb -port {last.port} -execute 'SHOW SERVERS'",
         f"  dsdb status -port {first.port}",
     ]

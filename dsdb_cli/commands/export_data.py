@@ -1,4 +1,4 @@
-"""`dsdb export`: writes what the cluster holds as files that other programs read."""
+"""`dsdb export`: exports the cluster's data as line protocol, Parquet or CSV."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ _MAX_REPORTED_CAUSES = 20
 
 
 def run_export(words: Sequence[str], environ: Mapping[str, str]) -> int:
-    """Write the export; returns the exit status."""
+    """Run `dsdb export` and return the exit status."""
     options = parse_export(words, environ)
     if options.show_help:
         print(USAGE, end="")

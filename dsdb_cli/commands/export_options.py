@@ -28,7 +28,7 @@ FORMATS = ("lines", "csv", "parquet")
 
 @dataclass(frozen=True, slots=True)
 class ExportOptions:
-    """The command line of `dsdb export`. An empty ``database`` or ``policy`` means all of them."""
+    """The options of `dsdb export`. An empty ``database`` or ``policy`` selects all databases or retention policies."""
 
     server: ServerOptions
     target: str
@@ -43,7 +43,7 @@ class ExportOptions:
 
 
 def parse_export(words: Sequence[str], environ: Mapping[str, str]) -> ExportOptions:
-    """Read the words after ``dsdb export``; flags may stand behind the target, too. Raises UsageError."""
+    """Parse the arguments of ``dsdb export``. Flags may also follow the target. Raises UsageError."""
     values: dict[str, Value] = {}
     targets: list[str] = []
     unread = tuple(words)

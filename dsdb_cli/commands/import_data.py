@@ -1,4 +1,4 @@
-"""`dsdb import`: copies what people bring into the cluster."""
+"""`dsdb import`: loads data from files, directories and other servers into the cluster."""
 
 from __future__ import annotations
 
@@ -70,19 +70,19 @@ Run the same command again to resume an interrupted import. At the end, the impo
 Exit status: 0 everything is stored, 1 something was rejected, is missing or failed, 2 invalid command line.
 """
 _COLLECTED_OBJECTS = 1_000_000
-"""Rows are many small lists that no cycle holds: looking through them takes a third of the processor time."""
+"""The garbage collection threshold. Rows are small acyclic lists, and scanning them takes a third of the CPU time."""
 
 
 def run_import(words: Sequence[str], environ: Mapping[str, str]) -> int:
-    """Copy each source in turn; returns the exit status."""
+    """Import each source in turn and return the exit status."""
     options = parse_import(words, environ)
     if options.show_help:
         print(USAGE, end="")
         return 0
     if options.reads_nodes:
-        # Only the daemon's program contains the storage engine.
+        # Only the daemon executable contains the storage engine.
         become_daemon(["import", *words])
-    # A service manager or a timeout gets the same report and saved position as Ctrl-C.
+    # Handle SIGTERM, from a service manager or a timeout, like Ctrl-C: print the report and save the position.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     gc.set_threshold(_COLLECTED_OBJECTS)
     if options.ask_source_password:

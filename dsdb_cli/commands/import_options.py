@@ -55,9 +55,10 @@ class NodeOptions:
 
 @dataclass(frozen=True, slots=True)
 class ImportOptions:
-    """The command line of `dsdb import`.
+    """The options of `dsdb import`.
 
-    ``ask_source_password``: the flag was given empty. ``reads_nodes``: the sources are directories of DSDB nodes.
+    ``ask_source_password`` is True if ``-source-password`` was given an empty value. ``reads_nodes`` is True if the
+    sources are directories of DSDB nodes.
     """
 
     server: ServerOptions
@@ -72,7 +73,7 @@ class ImportOptions:
 
 
 def parse_import(words: Sequence[str], environ: Mapping[str, str]) -> ImportOptions:
-    """Read the words after ``dsdb import``; flags may stand between and after the sources. Raises UsageError."""
+    """Parse the arguments of ``dsdb import``. Flags may appear between and after the sources. Raises UsageError."""
     values: dict[str, Value] = {}
     locations: list[str] = []
     unread = tuple(words)

@@ -1,4 +1,7 @@
-"""`dsdb -import`: what `influx -import` does, with its flags and its output. The file is read as by `dsdb import`."""
+"""`dsdb -import`: the equivalent of `influx -import`, with the same flags and output.
+
+Uses the `dsdb import` readers.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,7 @@ PROGRESS_LINES = 100_000
 
 @dataclass(frozen=True, slots=True)
 class ImportOptions:
-    """Flags of an import; ``precision`` is the unit of the file's times."""
+    """The options of `dsdb -import`. ``precision`` is the unit of the timestamps in the file."""
 
     path: str
     database: str = ""
@@ -33,7 +36,7 @@ class ImportOptions:
 
 
 class Importer:
-    """One import. ``commands`` counts statements, ``inserts`` and ``failed`` count points."""
+    """Imports one file. ``commands`` counts statements; ``inserts`` and ``failed`` count points."""
 
     def __init__(self, client: Client, options: ImportOptions) -> None:
         self._client = client
@@ -48,7 +51,10 @@ class Importer:
         self.failed = 0
 
     def run(self) -> int:
-        """Send the file; exit status 1 when something was refused. Raises ShellError for a file that cannot be read."""
+        """Import the file and return the exit status, which is 1 if anything was rejected.
+
+        Raises ShellError if the file cannot be read.
+        """
         options = self._options
         if not options.path:
             raise ShellError("file argument required")
@@ -128,13 +134,13 @@ def _log(text: str) -> None:
 
 
 def _print_lines(lines: Iterable[bytes]) -> None:
-    """Print refused points on standard output, which may be mended and imported again."""
+    """Print rejected lines to standard output, so that the user can fix them and import them again."""
     sys.stdout.buffer.writelines(line + b"\n" for line in lines)
     sys.stdout.flush()
 
 
 def go_duration(duration_ns: int) -> str:
-    """A duration as Go prints it: ``1h2m3.5s``, ``56.740578415s``, ``1.5ms``, ``0s``."""
+    """Format a duration as Go does: ``1h2m3.5s``, ``56.740578415s``, ``1.5ms``, ``0s``."""
     if duration_ns < 1_000_000_000:
         for unit_ns, unit in ((1_000_000, "ms"), (1_000, "µs"), (1, "ns")):
             if duration_ns >= unit_ns:

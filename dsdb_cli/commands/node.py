@@ -47,9 +47,9 @@ Exit status: 0 done, 1 refused or failed, 2 wrong command line or no answer.
 TIMEOUT_S = 60.0
 POLL_S = 0.5
 MAX_OUTAGE_S = 60.0
-"""How long the node may give no answer: it may restart, or the cluster may elect a leader."""
+"""How long to keep retrying failed requests, which allows for a node restart or a leader election."""
 _ONCE = frozenset({"add", "rebalance"})
-"""Placement may be slightly uneven again when the copies are made; that is no reason for another round."""
+"""Commands that run only one round of transfers. A slight imbalance afterwards does not justify another round."""
 _MOVE_NOTHING = frozenset({"cancel", "pause", "resume"})
 _LIST_HEADER = ("DATA", "META", "TCP", "STATE", "SHARDS", "INCOMING", "LEAVING", "BYTES", "HANDOFF")
 _DONE = {
@@ -65,7 +65,7 @@ _DONE = {
 
 
 def run_node(words: Sequence[str], environ: Mapping[str, str]) -> int:
-    """Carry out the words after ``dsdb node``; returns the exit status. Raises ShellError."""
+    """Run ``dsdb node`` with the given arguments and return the exit status. Raises ShellError."""
     options = parse_node(words, environ)
     if options.show_help:
         print(USAGE, end="")
@@ -92,7 +92,7 @@ def run_node(words: Sequence[str], environ: Mapping[str, str]) -> int:
 
 
 def _progress_printer() -> Callable[[str], None]:
-    """A function that prints a line of progress: over the one before on a terminal, else below it where it differs."""
+    """Return a function that prints a progress line whenever it changes, overwriting the last line on a terminal."""
     last = ""
 
     def show(line: str) -> None:
@@ -118,8 +118,8 @@ def _list(client: Client, options: NodeOptions) -> int:
 
 
 def node_lines(nodes: Sequence[Mapping[str, Any]]) -> list[str]:
-    """The table of `dsdb node list`."""
-    # Most clusters have no node that only answers queries, and no zones.
+    """Return the lines of the table that `dsdb node list` prints."""
+    # Omit the QUERY and ZONE columns unless they are needed: most clusters have no query-only nodes and no zones.
     has_query_nodes = any(node.get("query_id") for node in nodes)
     has_zones = any(node.get("zone") for node in nodes)
     columns = (*_LIST_HEADER[:2], *(["QUERY"] if has_query_nodes else []), *_LIST_HEADER[2:])
@@ -145,13 +145,13 @@ def node_lines(nodes: Sequence[Mapping[str, Any]]) -> list[str]:
 
 
 def _leaving(node: Mapping[str, Any]) -> int | None:
-    """Replicas that go to other nodes, and those whose files are still to be removed."""
+    """Return the number of replicas that are moving off the node or whose files are waiting to be removed."""
     leaving = node.get("leaving")
     return None if leaving is None else int(leaving) + int(node.get("former") or 0)
 
 
 def pause_text(node: Mapping[str, Any]) -> str:
-    """What is added to the state of a node that is paused for maintenance."""
+    """Return the suffix for the state of a node that is paused for maintenance, or an empty string."""
     left_s = int(node.get("paused_s") or 0)
     return f", paused for {duration_text(left_s)}" if left_s else ""
 
@@ -168,7 +168,7 @@ class PlacementChange:
             self._request["duration"] = options.duration
 
     def run(self) -> int:
-        """The exit status. Raises ShellError."""
+        """Plan and apply the change, wait for it to complete, and return the exit status. Raises ShellError."""
         plan = self._retry(lambda: self._post("/cluster/plan"))
         if self._options.dry_run and self._options.output_format == "json":
             print(exact_json.encode(plan, "    "))
@@ -195,7 +195,7 @@ class PlacementChange:
         return 0
 
     def _wait(self, applied: Mapping[str, Any]) -> None:
-        """Apply the change again after each round of copies until the cluster says that it is done."""
+        """Reapply the change after each round of shard transfers until the cluster reports that it is complete."""
         while applied["done"] is not True:
             self._wait_for_copies({(move["shard"], move["to"]) for move in applied["moves"]})
             if applied["moves"] and self._options.command in _ONCE:
@@ -209,7 +209,7 @@ class PlacementChange:
             total = max(total, len(moves))
             self._show(progress_line(shown_document(moves), total))
             time.sleep(POLL_S)
-        # The new owners take over the points that a former owner still holds before that node may leave.
+        # The new owners must fetch the remaining points from a previous owner before that node can leave.
         time.sleep(POLL_S)
 
     def _moves(self) -> list[Mapping[str, Any]]:
@@ -217,7 +217,7 @@ class PlacementChange:
         return list(document["moves"])
 
     def _retry(self, request: Callable[[], Any]) -> Any:
-        """The answer to ``request``, repeated while the node restarts or the cluster elects a leader."""
+        """Return the result of ``request``, retrying while the node restarts or the cluster elects a leader."""
         deadline_s = time.monotonic() + MAX_OUTAGE_S
         while True:
             try:
@@ -233,7 +233,7 @@ class PlacementChange:
 
 
 def _require_document(client: Client, status: int, document: Any) -> Any:
-    """The document of a successful answer. Raises RequestRefused, BadAnswer."""
+    """Return the JSON document of a successful response. Raises RequestRefused or BadAnswer for any other response."""
     url = client.endpoint.url
     if status == 200 and isinstance(document, Mapping):
         return document
@@ -248,7 +248,7 @@ def _require_document(client: Client, status: int, document: Any) -> Any:
 
 
 def plan_lines(plan: Mapping[str, Any]) -> list[str]:
-    """The cluster's plan as text: the bytes that move to each node, or the reasons for a refusal."""
+    """Format the cluster's plan: the shards that will move, or the reasons why the change was rejected."""
     if plan["refusals"]:
         return ["refused:", *(f"  {sentence}" for sentence in plan["refusals"])]
     moves, notes = plan["moves"], [str(note) for note in plan.get("notes") or ()]
@@ -270,7 +270,7 @@ def plan_lines(plan: Mapping[str, Any]) -> list[str]:
 
 
 def _leaving_lines(plan: Mapping[str, Any]) -> list[str]:
-    """The nodes that leave the cluster at the end, and how many failures the remaining meta nodes tolerate."""
+    """Return lines that list the nodes that will leave, and how many failures the remaining meta nodes tolerate."""
     leaving = plan.get("leaves") or ()
     if not leaving:
         return []
@@ -278,7 +278,7 @@ def _leaving_lines(plan: Mapping[str, Any]) -> list[str]:
     lines = [f"then {names} {'leaves' if len(leaving) == 1 else 'leave'} the cluster"]
     votes = plan.get("votes_left")
     if votes is not None and any(node["role"] == "meta" for node in leaving):
-        # Five of them vote at most.
+        # At most five meta nodes are voters.
         spare = min((int(votes) - 1) // 2, 2)
         lines.append(
             f"meta nodes left: {votes}; the metadata can change while at most {spare} of them are away"
@@ -293,9 +293,9 @@ def _copies(count: int) -> str:
 
 
 def progress_line(moves: Sequence[Mapping[str, Any]], total_copies: int) -> str:
-    """Progress of ``total_copies`` copies on one line, given the ``moves`` that are left, with the first error.
+    """Return a progress line for ``total_copies`` shard transfers, of which ``moves`` are unfinished.
 
-    The bytes are those of the copies that are under way.
+    The byte counts cover only the unfinished transfers. The first error, if any, is appended.
     """
     done_bytes = sum(int(move["bytes"]) for move in moves)
     total_bytes = sum(int(move["total_bytes"]) for move in moves)

@@ -26,13 +26,13 @@ NODE_COMMANDS = {
     "acknowledge-loss": 1,
     "set-aside": 1,
 }
-"""Number of node ids that each command of `dsdb node` takes."""
+"""The number of node IDs that each `dsdb node` command takes."""
 _ID_COUNTS = ("no numbers of nodes", "the number of one node", "two numbers of nodes, the old one and the new one")
 
 
 @dataclass(frozen=True, slots=True)
 class NodeOptions:
-    """The command line of `dsdb node`; node ids that a command does not take are 0."""
+    """The options of `dsdb node`. Node IDs that the command does not take are 0."""
 
     server: ServerOptions
     command: str
@@ -41,13 +41,13 @@ class NodeOptions:
     dry_run: bool
     detach: bool
     duration: str
-    """How long a pause lasts, as it was typed; empty: as long as the cluster says."""
+    """The duration of a pause as the user typed it, or an empty string for the cluster's default."""
     output_format: str
     show_help: bool
 
 
 def parse_node(words: Sequence[str], environ: Mapping[str, str]) -> NodeOptions:
-    """Read the words after ``dsdb node``; flags may stand between and after them. Raises UsageError."""
+    """Parse the arguments of ``dsdb node``. Flags may appear between and after the arguments. Raises UsageError."""
     values: dict[str, Value] = {}
     arguments: list[str] = []
     unread = tuple(words)

@@ -1,4 +1,4 @@
-"""`dsdb node invite` and `dsdb node renew-secret`: bring the cluster secret to a new machine, and change it."""
+"""`dsdb node invite` and `dsdb node renew-secret`: pass the cluster secret to a new node, and rotate the secret."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 from dsdb_cli.terminal import shown_document
 
 Post = Callable[[str], Any]
-"""Sends an empty request to a path; gives the document of the answer. Raises ShellError."""
+"""A function that sends an empty POST request to a path and returns the JSON response. Raises ShellError."""
 
 
 def _invite(post: Post) -> int:

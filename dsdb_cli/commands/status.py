@@ -41,7 +41,7 @@ class StatusOptions:
 
 
 def parse_status(words: Sequence[str], environ: Mapping[str, str]) -> StatusOptions:
-    """Read the words after ``dsdb status``. Raises UsageError."""
+    """Parse the arguments of ``dsdb status``. Raises UsageError."""
     parsed = parse_flags(SERVER_FLAGS, words)
     refuse_arguments(parsed)
     output_format = text_or_json(parsed, "status")
@@ -49,7 +49,7 @@ def parse_status(words: Sequence[str], environ: Mapping[str, str]) -> StatusOpti
 
 
 def run_status(words: Sequence[str], environ: Mapping[str, str]) -> int:
-    """Print the state; the exit status is 0 for pass, 1 for warn and fail, 2 without an answer."""
+    """Print the cluster status. Return 0 for pass, 1 for warn or fail, and 2 if the status cannot be retrieved."""
     options = parse_status(words, environ)
     if options.show_help:
         print(USAGE, end="")
@@ -76,7 +76,7 @@ def run_status(words: Sequence[str], environ: Mapping[str, str]) -> int:
 
 
 def status_lines(document: Mapping[str, Any], *, colours: bool) -> list[str]:
-    """The screen for a document of /cluster/status; a value that the document leaves out is shown as ``-``."""
+    """Format a /cluster/status response for the terminal. Missing values are shown as ``-``."""
     nodes = [node for node in document.get("nodes") or () if isinstance(node, Mapping)]
     lines = [
         f"cluster  {value_text(document.get('cluster_id'))}, version {value_text(document.get('version'))}",
@@ -96,7 +96,7 @@ def status_lines(document: Mapping[str, Any], *, colours: bool) -> list[str]:
     else:
         lines += _node_table(table, colours)
     problems = [str(problem) for problem in document.get("problems") or ()]
-    # A node's message is shown on its own only where the list does not hold it already.
+    # Add a node's message only if the list of problems does not already contain it.
     problems += [
         f"{value_text(node.get('tcp_addr'))}: {node['message']}"
         for node in nodes
@@ -118,7 +118,10 @@ def _shards(shards: Mapping[str, Any]) -> str:
 
 
 def _losses(borne: Mapping[str, Any]) -> list[str]:
-    """A sentence for each thing that ends when nodes are lost; none from a server that is too old to tell."""
+    """Return lines that show how many node failures metadata changes, reads and writes can tolerate.
+
+    The list is empty if the server is too old to report its fault tolerance.
+    """
     ends = {
         "metadata": "the metadata can no longer change",
         "reads": "points can no longer be read",
@@ -143,7 +146,7 @@ def _loss(spare: int, end: str) -> str:
 
 
 def _activity(document: Mapping[str, Any]) -> list[str]:
-    """Moves, hints and backups; no line where there are none, or where the server is too old to report them."""
+    """Return the status lines for shard transfers, hinted handoff and backups, omitting any with nothing to report."""
     moves, hint_bytes = document.get("moves") or {}, document.get("handoff_bytes")
     lines = []
     parts = []
@@ -169,7 +172,7 @@ def _activity(document: Mapping[str, Any]) -> list[str]:
 
 
 def _encryption(nodes: Sequence[Mapping[str, Any]]) -> list[str]:
-    """How many nodes encrypt what they send to others; no line where none does."""
+    """Return a line that shows how many nodes encrypt inter-node traffic, or no lines if none do."""
     up = [node for node in nodes if node.get("state") == "up"]
     others = [value_text(node.get("tcp_addr")) for node in up if not node.get("encrypts")]
     if len(others) == len(up):
@@ -215,7 +218,7 @@ def _node_table(rows: Sequence[Sequence[str]], colours: bool) -> list[str]:
     lines = []
     for cells in padded_rows(rows):
         state = cells[_STATE_COLUMN]
-        # Coloured after the padding: the terminal's codes have no width.
+        # Add the colour after padding, because escape codes have no display width.
         cells[_STATE_COLUMN] = _coloured(state.rstrip(), colours) + " " * (len(state) - len(state.rstrip()))
         lines.append(join_cells(cells))
     return lines

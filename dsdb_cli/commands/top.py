@@ -1,4 +1,4 @@
-"""`dsdb top`: what the cluster does now, live on a terminal, or printed for a script."""
+"""`dsdb top`: shows current cluster activity, either live on a terminal or printed for scripts."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _LONGEST_INTERVAL_S = 3600.0
 
 @dataclass(frozen=True, slots=True)
 class TopOptions:
-    """The command line of `dsdb top`. ``count``: how often it is printed; 0 for a live screen."""
+    """The options of `dsdb top`. ``count`` is the number of updates to print, or 0 for a live screen."""
 
     server: ServerOptions
     interval_s: float
@@ -47,7 +47,7 @@ class TopOptions:
 
 
 def parse_top(words: Sequence[str], environ: Mapping[str, str]) -> TopOptions:
-    """Read the words after ``dsdb top``. Raises UsageError."""
+    """Parse the arguments of ``dsdb top``. Raises UsageError."""
     parsed = parse_flags(FLAGS, words)
     refuse_arguments(parsed)
     output_format = text_or_json(parsed, "top")
@@ -74,7 +74,7 @@ def _interval_s(text: str) -> float:
 
 
 def run_top(words: Sequence[str], environ: Mapping[str, str]) -> int:
-    """Show or print what the cluster does; the exit status is 0, or 2 without an answer."""
+    """Show or print the cluster's activity. Return 0, or 2 if the activity cannot be retrieved."""
     options = parse_top(words, environ)
     if options.show_help:
         print(USAGE, end="")
@@ -86,8 +86,8 @@ def run_top(words: Sequence[str], environ: Mapping[str, str]) -> int:
         if options.count or not is_terminal:
             _print(source, options)
         else:
-            source.read()  # a wrong password ends it before the screen changes
-            from dsdb_cli.top.live import LiveScreen  # its import takes longer than all of the above
+            source.read()  # fail on a wrong password before switching screens
+            from dsdb_cli.top.live import LiveScreen  # imported late because the import is slow
 
             LiveScreen(source, options.interval_s, colours=not environ.get("NO_COLOR")).run()
     except (ConnectionFailed, BadAnswer, RequestRefused) as error:

@@ -1,1 +1,1 @@
-"""Answers of the server as text: columns, CSV and JSON as InfluxDB's shell prints them, and tables of commands."""
+"""Output formatting: query results as columns, CSV and JSON like InfluxDB's shell, and tables for subcommands."""

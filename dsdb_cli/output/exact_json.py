@@ -8,7 +8,7 @@ from typing import Any, NoReturn
 
 
 class Number(str):
-    """A JSON number, as the literal received."""
+    """A JSON number, stored as the literal that was received."""
 
     __slots__ = ()
 
@@ -21,9 +21,9 @@ _DECODER = json.JSONDecoder(parse_int=Number, parse_float=Number, parse_constant
 
 
 def decode_documents(text: str) -> list[Any]:
-    """Every JSON document in ``text``, in order; only white space may stand between them.
+    """Decode a sequence of JSON documents separated by whitespace.
 
-    Raises ValueError when the text is not JSON.
+    Raises ValueError if the text is not valid JSON.
     """
     documents = []
     position = _skip_space(text, 0)
@@ -40,19 +40,19 @@ def _skip_space(text: str, position: int) -> int:
     return position
 
 
-# Go's encoder, whose output scripts around `influx -format json` compare with, escapes these for use inside HTML.
+# Go's encoder escapes these characters for HTML, and scripts written for `influx -format json` expect the same output.
 _GO_ESCAPES = str.maketrans(
     {"<": "\\u003c", ">": "\\u003e", "&": "\\u0026", "\u2028": "\\u2028", "\u2029": "\\u2029"},
 )
 
 
 def encode_string(text: str) -> str:
-    """A JSON string literal, byte for byte what Go's encoding/json writes for valid UTF-8."""
+    """Return a JSON string literal that is identical to the output of Go's encoding/json for valid UTF-8."""
     return json.dumps(text, ensure_ascii=False).translate(_GO_ESCAPES)
 
 
 def encode(value: Any, indent: str | None = None) -> str:
-    """JSON text of dicts, lists, strings, Numbers, booleans and None; one line, or indented as Go's MarshalIndent."""
+    """Encode dicts, lists, strings, Numbers, booleans and None as JSON, on one line or like Go's MarshalIndent."""
     parts: list[str] = []
     _encode_into(parts, value, indent, "\n")
     return "".join(parts)

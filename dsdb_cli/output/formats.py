@@ -1,4 +1,4 @@
-"""Prints the response to a query in the formats column, csv and json."""
+"""Formats query responses as columns, CSV or JSON."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ FORMATS = ("json", "csv", "column")
 
 
 def render(response: Response, output_format: str, *, pretty: bool) -> Iterator[str]:
-    """Lines of the response, without line ends, in one of FORMATS; ``pretty`` matters for json only."""
+    """Yield the lines of the response in the given format, without newlines. ``pretty`` applies only to JSON."""
     if output_format == "json":
         yield json_text(response, pretty=pretty)
     elif output_format == "csv":
@@ -24,7 +24,7 @@ def render(response: Response, output_format: str, *, pretty: bool) -> Iterator[
 
 
 def cell_text(cell: Cell) -> str:
-    """A value as the tables show it: null is empty, an array is its members between brackets."""
+    """Format a value for a table. Null becomes an empty string, and an array is enclosed in brackets."""
     if cell is None:
         return ""
     if isinstance(cell, bool):
@@ -37,7 +37,7 @@ def cell_text(cell: Cell) -> str:
 
 
 def column_lines(response: Response) -> Iterator[str]:
-    """Tables of every series; one blank line after each, nothing at all for an empty result."""
+    """Yield a table for each series, followed by a blank line. An empty result yields nothing."""
     for result in response.results:
         for level, text in result.messages:
             yield f"{level}: {text}"
@@ -64,7 +64,7 @@ def _series_table(series: Series) -> list[str]:
 
 
 def csv_lines(response: Response) -> Iterator[str]:
-    """A header and the rows of every series, as RFC 4180 with bare line feeds; no blank lines between."""
+    """Yield the header and rows of each series as RFC 4180 CSV, with no blank lines between series."""
     for result in response.results:
         for series in result.series:
             labels, values = _csv_labels(series)
@@ -95,7 +95,7 @@ def _csv_field(field: str) -> str:
 
 
 def json_text(response: Response, *, pretty: bool) -> str:
-    """The response as one document without statement numbers: one line, or indented by four spaces."""
+    """Return the response as one JSON document without statement IDs, on one line or indented by four spaces."""
     document: dict[str, Any] = {}
     if response.results:
         document["results"] = [_result_document(result) for result in response.results]

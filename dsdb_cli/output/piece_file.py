@@ -1,4 +1,4 @@
-"""Pieces of bytes as a file, for libraries that read files."""
+"""Adapts an iterator of byte chunks to the file interface, for libraries that read from files."""
 
 from __future__ import annotations
 
@@ -8,18 +8,18 @@ from typing import Any
 
 
 class PieceFile(io.RawIOBase):
-    """Gives the pieces one after another, whatever size is asked for."""
+    """A read-only binary file that reads from an iterator of byte chunks."""
 
     def __init__(self, pieces: Iterator[bytes]) -> None:
         self._pieces = pieces
         self._ahead = b""
 
     def readable(self) -> bool:
-        """It can be read."""
+        """Return True, because the file is always readable."""
         return True
 
     def readinto(self, buffer: Any) -> int:
-        """Fill ``buffer`` with what is left of a piece."""
+        """Copy bytes from the current chunk into ``buffer`` and return the number of bytes copied."""
         self._ahead = self._ahead or next(self._pieces, b"")
         count = min(len(buffer), len(self._ahead))
         buffer[:count] = self._ahead[:count]

@@ -1,4 +1,4 @@
-"""Merges the JSON documents of a chunked /query answer into one response."""
+"""Merges the JSON documents of a chunked /query response into one ``Response``."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-# A value in a row: text, exact_json.Number, bool, None, or a list of these.
+# A value in a row: str, exact_json.Number, bool, None, or a list of these types.
 Cell = Any
 
 
@@ -20,13 +20,13 @@ class Series:
     values: list[list[Cell]]
 
     def has_same_header(self, other: Series) -> bool:
-        """Whether ``other`` may be the next piece of this series."""
+        """Return True if ``other`` has the same name, tags and columns, so that it can continue this series."""
         return (self.name, self.tags, self.columns) == (other.name, other.tags, other.columns)
 
 
 @dataclass(slots=True)
 class Result:
-    """Answer to one statement; ``messages`` are (level, text)."""
+    """The result of one statement. ``messages`` holds (level, text) pairs."""
 
     series: list[Series] = field(default_factory=list)
     messages: list[tuple[str, str]] = field(default_factory=list)
@@ -35,14 +35,14 @@ class Result:
 
 @dataclass(slots=True)
 class Response:
-    """Answer to one request; ``error`` is a failure of the request as a whole, ``hint`` a sentence on what to do."""
+    """The response to one request. ``error`` is set if the whole request failed; ``hint`` is advice for the user."""
 
     results: list[Result] = field(default_factory=list)
     error: str | None = None
     hint: str | None = None
 
     def first_column(self) -> list[str]:
-        """The first value of every row, such as the names that a SHOW statement lists."""
+        """Return the first value of every row, such as the names that a SHOW statement lists."""
         return [str(row[0]) for result in self.results for series in result.series for row in series.values if row]
 
     def warnings(self) -> list[str]:
@@ -51,17 +51,17 @@ class Response:
         return list(dict.fromkeys(found))
 
     def first_error(self) -> str | None:
-        """The request's error, else the first statement's that has one."""
+        """Return the request's error, otherwise the first statement error, otherwise None."""
         if self.error is not None:
             return self.error
         return next((result.error for result in self.results if result.error is not None), None)
 
 
 def merge_documents(documents: Iterable[Any]) -> Response:
-    """Merge the documents of one answer.
+    """Merge the JSON documents of one response.
 
-    A chunked answer spreads a statement over documents that carry the same ``statement_id``, and cuts a long series
-    into pieces marked ``partial``. Raises ValueError when a document has another shape.
+    A chunked response spreads a statement's result over documents with the same ``statement_id``, and splits a long
+    series into chunks marked ``partial``. Raises ValueError if a document has an unexpected structure.
     """
     response = Response()
     last_id: Any = None
@@ -69,7 +69,7 @@ def merge_documents(documents: Iterable[Any]) -> Response:
     open_series = False
     for document in documents:
         if not isinstance(document, Mapping):
-            raise ValueError("a document of the answer is not an object")  # noqa: TRY004 - it is about the text
+            raise ValueError("a document of the answer is not an object")  # noqa: TRY004 - bad input
         if "error" in document:
             response.error = str(document["error"])
         for raw in document.get("results") or ():
@@ -84,7 +84,7 @@ def merge_documents(documents: Iterable[Any]) -> Response:
 
 
 def _add_result(result: Result, raw: Mapping[str, Any], open_series: bool) -> bool:
-    """Add one piece of a statement's answer; returns whether its last series goes on in the next piece."""
+    """Add one chunk to a statement's result. Return True if its last series continues in the next chunk."""
     for raw_series in raw.get("series") or ():
         series = Series(
             name=str(raw_series.get("name", "")),

@@ -1,4 +1,4 @@
-"""Tables padded with spaces, sizes and durations with units, for `dsdb status`, `dsdb node` and `dsdb demo`."""
+"""Formats tables, sizes and durations for `dsdb status`, `dsdb node` and `dsdb demo`."""
 
 from __future__ import annotations
 
@@ -7,28 +7,28 @@ from typing import Any
 
 
 def padded_rows(rows: Sequence[Sequence[str]]) -> list[list[str]]:
-    """The rows with every cell as wide as the widest of its column."""
+    """Return the rows with each cell padded to the width of its column."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     return [[cell.ljust(width) for cell, width in zip(row, widths, strict=True)] for row in rows]
 
 
 def table_lines(rows: Sequence[Sequence[str]]) -> list[str]:
-    """A line of text for each row, two spaces between columns."""
+    """Return one line per row, with aligned columns separated by two spaces."""
     return [join_cells(row) for row in padded_rows(rows)]
 
 
 def join_cells(row: Sequence[str]) -> str:
-    """One line of padded cells."""
+    """Join padded cells into one line."""
     return "  ".join(row).rstrip()
 
 
 def value_text(value: Any) -> str:
-    """A value of a JSON document; ``-`` where the document has none."""
+    """Format a JSON value, using ``-`` for a missing or empty value."""
     return "-" if value is None or value == "" else str(value)
 
 
 def size_text(size_bytes: int) -> str:
-    """Bytes with a unit, such as ``12.3 MB``."""
+    """Format a byte count with a unit, such as ``12.3 MB``."""
     size = float(size_bytes)
     for unit in ("B", "kB", "MB", "GB"):
         if size < 1000:
@@ -38,12 +38,12 @@ def size_text(size_bytes: int) -> str:
 
 
 def duration_text(seconds: float) -> str:
-    """A time with a unit, such as ``3 min``."""
+    """Format a duration with a unit, such as ``3 min``."""
     if seconds < 90:
         return f"{max(1, round(seconds))} s"
     return f"{round(seconds / 60)} min" if seconds < 5400 else f"{seconds / 3600:.1f} h"
 
 
 def counted(number: int, noun: str) -> str:
-    """Return ``1 row`` or ``1,200 rows``."""
+    """Format a count with its noun, such as ``1 row`` or ``1,200 rows``."""
     return f"{number:,} {noun}{'' if number == 1 else 's'}"

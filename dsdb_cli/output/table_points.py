@@ -1,4 +1,4 @@
-"""Points from a table: the columns of a record batch, divided into tags, times and fields, become line protocol."""
+"""Converts the tag, timestamp and field columns of an Arrow record batch to points and line protocol."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ def _inexpressible(encoded: Sequence[Any], tags: Sequence[str], fields: Sequence
 
 
 def lines_of(points: Points) -> tuple[bytes, int]:
-    """Line protocol of the points, and its number of lines: a row without any field has none."""
+    """Return the points as line protocol, and the number of lines. Rows without any field value are omitted."""
     lines = format_lines(points, 0, len(points))
     return joined(lines), len(lines)
 

@@ -12,11 +12,11 @@ PADDING = 1
 
 
 def align(lines: Sequence[Sequence[str]]) -> list[str]:
-    """Text of each line.
+    """Return the lines with their cells aligned by tabs.
 
-    Every cell but a line's last belongs to a column; a column is a block of consecutive lines that have such a cell at
-    that place, and ends at the first line that has none. The block is as wide as its longest cell plus one, rounded up
-    to whole tabs. A line's last cell is never padded. Lengths count characters, as the original does.
+    Every cell except the last in a line belongs to a column. A column is a block of consecutive lines that have such a
+    cell at the same position. Its width is its longest cell plus one, rounded up to whole tabs. The last cell of a line
+    is never padded. Widths are measured in characters, as in Go.
     """
     texts = [""] * len(lines)
     column = 0

@@ -1,1 +1,1 @@
-"""The connection to a server: the flags that name it, the search for the local node, HTTP requests and retries."""
+"""Server connections: connection flags, discovery of the local node, HTTP requests and retries."""

@@ -1,4 +1,4 @@
-"""HTTP client of one server, with one connection that stays open between requests."""
+"""An HTTP client for one server, with a persistent connection."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from dsdbd.version import VERSION
 CONNECT_TIMEOUT_S = 5.0
 PING_TIMEOUT_S = 5.0
 WRITE_TIMEOUT_S = 60.0
-"""How long a write may take; above every timeout a server has for its own part of it."""
+"""The timeout for a write request. It is longer than any of the server's own write timeouts."""
 
 _READ_BYTES = 1 << 16
 _SHOWN_CHARS = 200
@@ -31,13 +31,13 @@ _SHOWN_CHARS = 200
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """User name and password; without a name no credentials are sent."""
+    """A user name and password. If the name is empty, no credentials are sent."""
 
     username: str = ""
     password: str = ""
 
     def header(self) -> dict[str, str]:
-        """The Authorization header, or nothing."""
+        """Return the Authorization header, or an empty dict if there is no user name."""
         if not self.username:
             return {}
         token = base64.b64encode(f"{self.username}:{self.password}".encode(errors="surrogateescape")).decode()
@@ -51,10 +51,11 @@ _NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
 
 
 class Client:
-    """The API of one server.
+    """A client for the HTTP API of one server.
 
-    Every method raises ConnectionFailed when the server cannot be reached, and BadAnswer when the peer is not a DSDB or
-    InfluxDB 1.x server. A connection that the server closed while idle is opened again; a write is never sent twice.
+    Every method raises ConnectionFailed if the server is unreachable, and BadAnswer if the peer is not a DSDB or
+    InfluxDB 1.x server. The client reconnects if the server has closed an idle connection, but never sends a write
+    twice.
     """
 
     def __init__(self, endpoint: Endpoint, credentials: Credentials = Credentials()) -> None:
@@ -63,16 +64,16 @@ class Client:
         self._connection: http.client.HTTPConnection | None = None
 
     def close(self) -> None:
-        """Close the connection; the next request opens another."""
+        """Close the connection. The next request opens a new connection."""
         if self._connection is not None:
             self._connection.close()
             self._connection = None
 
     def ping(self) -> str:
-        """Version of the server, without authentication."""
+        """Ping the server without authentication and return its version."""
         answer = self.open("GET", "/ping", timeout_s=PING_TIMEOUT_S)
         body = self._body(answer)
-        # Servers and proxies word it in many ways, or send the client to the https address.
+        # Servers and proxies word this error in many ways, or redirect the client to the https URL.
         if not self.endpoint.use_ssl and b"https" in body.lower() + answer.headers.get("Location", "").encode():
             raise NeedsTls(f"{self.endpoint.address} speaks https, and was asked by http: use -ssl.")
         version = answer.headers.get("X-DSDB-Version") or answer.headers.get("X-Influxdb-Version")
@@ -94,7 +95,10 @@ class Client:
         chunk_size: int = 0,
         timeout_s: float | None = None,
     ) -> Response:
-        """Run statements; errors of the server are inside the response. ``epoch`` None asks for RFC 3339 times."""
+        """Run InfluxQL statements and return the response, which includes any server errors.
+
+        If ``epoch`` is None, timestamps are returned in RFC 3339 format.
+        """
         parameters = {"db": database, "rp": retention_policy, "epoch": epoch or ""}
         if chunked:
             parameters["chunked"] = "true"
@@ -115,7 +119,7 @@ class Client:
         return response
 
     def sql(self, text: str, *, database: str = "", epoch: str | None = None) -> Response:
-        """Run a statement in SQL; an error of the server is inside the response. ``epoch`` is as in ``query``."""
+        """Run a SQL statement and return the response, which includes any server error. See ``query`` for ``epoch``."""
         body = json.dumps({"q": text, "db": database, "epoch": epoch or ""}).encode()
         answer = self.open("POST", "/sql", body, {"Content-Type": "application/json"}, None)
         status, document = self._document(answer)
@@ -127,7 +131,7 @@ class Client:
         return Response(results, document.get("error"))
 
     def write(self, body: bytes, *, database: str, retention_policy: str, precision: str, consistency: str) -> None:
-        """Send lines of line protocol. Raises RequestRefused when the server does not take all of them."""
+        """Write line protocol. Raises RequestRefused unless the server accepts all lines."""
         parameters = {"db": database, "rp": retention_policy, "precision": precision, "consistency": consistency}
         target = "/write?" + _form(parameters)
         answer = self.open("POST", target, body, {"Content-Type": "text/plain; charset=utf-8"}, WRITE_TIMEOUT_S)
@@ -136,11 +140,11 @@ class Client:
             raise RequestRefused(answer.status, text, retry_after_s=_seconds(answer.headers.get("Retry-After")))
 
     def get_document(self, path: str, timeout_s: float) -> tuple[int, Any]:
-        """Status and JSON document of a GET, the document None when the body is not one JSON document."""
+        """Send a GET request and return the status and the JSON body, or None as the body if it is not JSON."""
         return self._document(self.open("GET", path, timeout_s=timeout_s))
 
     def post_document(self, path: str, value: Any, timeout_s: float | None) -> tuple[int, Any]:
-        """As ``get_document``, for a POST with ``value`` as JSON, which must be harmless to repeat."""
+        """POST ``value`` as JSON and return the status and the JSON body. The request must be idempotent."""
         body, headers = json.dumps(value).encode(), {"Content-Type": "application/json"}
         return self._document(self.open("POST", path, body, headers, timeout_s))
 
@@ -173,7 +177,7 @@ class Client:
         headers: Mapping[str, str] | None = None,
         timeout_s: float | None = None,
     ) -> http.client.HTTPResponse:
-        """The answer to any request, whatever its status, its body to be read with ``pieces``."""
+        """Send a request and return the response, whatever its status. Read the body with ``pieces``."""
         all_headers = {"User-Agent": f"dsdb/{VERSION}", "Accept-Encoding": "gzip", "Accept": "application/json"}
         if target != "/ping":
             all_headers |= self.credentials.header()
@@ -183,8 +187,8 @@ class Client:
             try:
                 return self._send(method, target, body, all_headers, timeout_s)
             except (http.client.RemoteDisconnected, ConnectionResetError, BrokenPipeError):
-                # The server may have closed an idle connection just as the request left. It may also have read the
-                # request, so points are not sent again: without timestamps they would be stored twice.
+                # The server may have closed an idle connection just as the request was sent. It may also have received
+                # the request, so writes are not resent: points without timestamps would be stored twice.
                 if not reused or target.startswith("/write"):
                     raise
                 self.close()
@@ -193,7 +197,7 @@ class Client:
             self.close()
             raise _connection_failed(self.endpoint, error) from error
         except KeyboardInterrupt:
-            # The answer to this request would be read as that to the next one.
+            # Otherwise the response to this request would be read as the response to the next request.
             self.close()
             raise
 
@@ -233,7 +237,7 @@ class Client:
         else:
             connection = http.client.HTTPConnection(endpoint.host, endpoint.port, timeout=CONNECT_TIMEOUT_S)
         connection.connect()
-        # A query has no time limit of its own; keep-alive probes end the wait for a machine that is gone.
+        # Queries have no client-side timeout, so TCP keepalive is used to detect a host that has gone down.
         connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         for name, value in (("TCP_KEEPIDLE", 30), ("TCP_KEEPINTVL", 10), ("TCP_KEEPCNT", 3)):
             if hasattr(socket, name) and not endpoint.is_socket:
@@ -247,7 +251,7 @@ class Client:
         return b"".join(self.pieces(answer))
 
     def pieces(self, answer: http.client.HTTPResponse, size_bytes: int = _READ_BYTES) -> Iterator[bytes]:
-        """The decompressed body of an answer; the connection is closed unless the body is read to its end."""
+        """Yield the decompressed response body in chunks. The connection is closed unless the body is fully read."""
         try:
             yield from _decoded(answer, size_bytes)
         except (OSError, http.client.HTTPException, zlib.error) as error:
@@ -264,7 +268,7 @@ class Client:
 
 
 class _SocketConnection(http.client.HTTPConnection):
-    """HTTP over a socket of this machine, whose path is the host."""
+    """An HTTP connection over a Unix domain socket. ``host`` is the socket path."""
 
     def connect(self) -> None:
         """Open the socket. Raises OSError."""
@@ -274,7 +278,7 @@ class _SocketConnection(http.client.HTTPConnection):
 
 
 def _form(parameters: Mapping[str, str]) -> str:
-    """The parameters that have a value, as a form; bytes that are not UTF-8 are sent unchanged."""
+    """URL-encode the non-empty parameters. Bytes that are not valid UTF-8 are preserved."""
     return urlencode({name: value for name, value in parameters.items() if value}, errors="surrogateescape")
 
 
@@ -284,7 +288,7 @@ def _decoded(answer: http.client.HTTPResponse, size_bytes: int) -> Iterator[byte
     while piece := answer.read(size_bytes):
         received = True
         yield piece if inflate is None else inflate.decompress(piece)
-    # http.client reports an early end only of chunked answers.
+    # http.client detects truncation only in chunked responses.
     if answer.length or (inflate is not None and received and not inflate.eof):
         raise http.client.IncompleteRead(b"")
 
@@ -296,7 +300,7 @@ def _readable(sock: socket.socket) -> bool:
 
 
 def _seconds(text: str | None) -> float | None:
-    """Seconds of a Retry-After header; these servers do not use the form with a date."""
+    """Parse a Retry-After header as seconds. DSDB and InfluxDB do not use the date form."""
     try:
         return max(0.0, float(text)) if text is not None else None
     except ValueError:

@@ -1,4 +1,4 @@
-"""The route that tells the state of a cluster, and what to say where a server does not answer it."""
+"""The path of the cluster status endpoint, and the error messages for failed status requests."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ STATUS_PATH = "/cluster/status"
 
 
 def refusal(url: str, code: int, document: Any) -> str:
-    """Why there is no state, for an answer with this status."""
+    """Return the error message for a response that does not contain the cluster status."""
     if code == 401:
         return f"{url} asks for a user: give -username and -password, or DSDB_USERNAME and DSDB_PASSWORD."
     if code == 404:

@@ -1,4 +1,4 @@
-"""Opens the connection that a command line names: asks for the password, finds the port, pings the server."""
+"""Connects to the server given on the command line: prompts for the password, finds the port, and pings the server."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ _START_SERVER_HINT = "To start a server, use 'dsdb run' or 'dsdbd'; plain 'dsdb'
 
 
 def open_client(server: ServerOptions, *, hint: bool = False) -> tuple[Client, str]:
-    """A connected client and the server's version. Raises ConnectionFailed or BadAnswer.
+    """Return a connected client and the server's version. Raises ConnectionFailed or BadAnswer.
 
-    ``hint`` adds how to start a server when the shell runs without a terminal: a plain `dsdb` in a script may have been
-    meant to be the daemon.
+    If ``hint`` is True and there is no terminal, the error explains how to start a server, because a plain `dsdb` in a
+    script may have been intended to start the daemon.
     """
     credentials = server.credentials
     if server.ask_password:
@@ -35,8 +35,8 @@ def open_client(server: ServerOptions, *, hint: bool = False) -> tuple[Client, s
 
 
 def ask(prompt: str, hidden: bool) -> str:
-    """Ask for a user name or password on the terminal. Raises ShellError when the user gives no answer."""
-    import getpass  # most commands ask nothing, and a shell is to start fast
+    """Prompt for a user name or password on the terminal. Raises ShellError if the user cancels the prompt."""
+    import getpass  # imported here to keep startup fast
 
     try:
         return getpass.getpass(prompt) if hidden else input(prompt)
@@ -47,10 +47,10 @@ def ask(prompt: str, hidden: bool) -> str:
 def connect(
     host: str, port: int | None, *, use_ssl: bool, unsafe_ssl: bool, credentials: Credentials
 ) -> tuple[Client, str]:
-    """A client whose server answered a ping, and that server's version.
+    """Return a client for a server that responds to a ping, and the server's version.
 
-    Without a port the default port is tried, then the one of InfluxDB. On localhost the node of this machine is found
-    at whichever address it has. Raises ConnectionFailed or BadAnswer when no server answers.
+    Without a port, the default port is tried first and then InfluxDB's port. For localhost, the local node's configured
+    address is also tried. Raises ConnectionFailed or BadAnswer if no server responds.
     """
     failures: dict[Endpoint, ConnectionFailed | BadAnswer] = {}
     reported: Endpoint | None = None
@@ -74,12 +74,12 @@ def connect(
 
 
 def _candidates(first: Endpoint, port: int | None) -> Iterator[tuple[Endpoint, bool]]:
-    """Endpoints to try in order, and whether the configuration of this machine's node names the endpoint."""
+    """Yield the endpoints to try, each with a flag that is True if it is from the local node's configuration."""
     yield first, False
     if first.is_socket:
         return
     if first.host == "localhost":
-        # Imported and read only where no server answers at the usual port: a shell is to start fast.
+        # To keep startup fast, read the configuration only if no server responds on the default port.
         from dsdb_cli.server.local_node import local_endpoints
 
         for local in local_endpoints(os.environ):

@@ -1,4 +1,4 @@
-"""Address of a server, and the text forms in which a user gives it."""
+"""Server addresses, and parsing of the forms in which users enter them."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from dataclasses import dataclass
 
 DEFAULT_PORT = 8088
 FALLBACK_PORT = 8086
-"""Port of InfluxDB 1.x."""
+"""The default port of InfluxDB 1.x."""
 
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """Host and port of a server, and whether it speaks TLS; or the path of a socket of this machine as the host."""
+    """The host, port and TLS options of a server. ``host`` may also be the path of a Unix domain socket."""
 
     host: str
     port: int
@@ -37,9 +37,10 @@ class Endpoint:
 
 
 def split_address(text: str) -> tuple[str, int | None]:
-    """``host``, ``host:port``, ``:port``, ``[::1]:port`` or a bare IPv6 address; host empty where missing.
+    """Split ``host``, ``host:port``, ``:port``, ``[::1]:port`` or a bare IPv6 address into host and port.
 
-    Raises ValueError for a port that is not a number from 1 to 65535.
+    A missing host is an empty string and a missing port is None. Raises ValueError unless the port is a number from 1
+    to 65535.
     """
     host, port_text = text, ""
     if text.startswith("["):

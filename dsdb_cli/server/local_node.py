@@ -1,4 +1,4 @@
-"""Finds the API address of the node on this machine, in its configuration or in the file that its daemon publishes."""
+"""Finds the local node's API address, in its configuration or in the address file that its daemon writes."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def local_endpoints(environ: Mapping[str, str], root: Path = Path("/")) -> Itera
 def _if_local(address: str, *, uses_tls: bool) -> Iterator[Endpoint]:
     host, port = split_address(f":{address}" if address.isdigit() else address)
     host = "localhost" if host in _ALL_INTERFACES else host
-    # A configuration copied from another machine names that machine, which must not receive the password.
+    # A configuration copied from another host may contain that host's address. Never send the password there.
     if is_local(host):
         yield Endpoint(host, port or DEFAULT_PORT, uses_tls)
 
@@ -55,7 +55,7 @@ def _lower_keys(table: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def is_local(host: str) -> bool:
-    """Whether every address of ``host`` belongs to this machine; only those can be bound."""
+    """Return True if every address of ``host`` is local, which is tested by binding to it."""
     for family, kind, _, _, where in socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM):
         with socket.socket(family, kind) as probe:
             try:

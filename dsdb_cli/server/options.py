@@ -1,4 +1,4 @@
-"""Flags that name a server and the user, shared by the shell and every command that connects."""
+"""The connection and authentication flags, shared by the shell and every command that connects to a server."""
 
 from __future__ import annotations
 
@@ -25,7 +25,11 @@ SERVER_FLAGS: Mapping[str, Kind] = {
 
 @dataclass(frozen=True, slots=True)
 class ServerOptions:
-    """The server to connect to. ``port`` None: try the default ports. ``ask_password``: the flag was given empty."""
+    """The server to connect to, and the credentials.
+
+    If ``port`` is None, the default ports are tried. ``ask_password`` is True if ``-password`` was given an empty
+    value.
+    """
 
     host: str
     port: int | None
@@ -36,13 +40,13 @@ class ServerOptions:
 
 
 def refuse_arguments(parsed: Parsed) -> None:
-    """Raise UsageError for words after the flags."""
+    """Raise UsageError if any arguments follow the flags."""
     if parsed.rest:
         raise UsageError(f"unknown arguments: {' '.join(parsed.rest)}. Statements go after -execute.")
 
 
 def text_or_json(parsed: Parsed, command: str) -> str:
-    """The value of ``-format`` for a command that has no other forms. Raises UsageError."""
+    """Return the value of ``-format``. Raises UsageError unless the value is text or json."""
     output_format = parsed.text("format", "text")
     if output_format not in ("text", "json"):
         raise UsageError(f'invalid value "{output_format}" for flag -format: {command} prints text or json')
@@ -50,7 +54,7 @@ def text_or_json(parsed: Parsed, command: str) -> str:
 
 
 def server_options(parsed: Parsed, environ: Mapping[str, str]) -> ServerOptions:
-    """Server and credentials from the flags, else from DSDB_ variables, else from INFLUX_ variables."""
+    """Return the connection options. Credentials are read from flags, then DSDB_ variables, then INFLUX_ variables."""
     host_text = parsed.text("host")
     scheme, separator, rest = host_text.partition("://")
     if separator and scheme in ("http", "https"):

@@ -1,4 +1,4 @@
-"""Several connections to one server, for threads that ask at the same time."""
+"""A pool of connections to one server, for threads that send requests concurrently."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from dsdb_cli.server.client import Client
 
 
 class ClientPool:
-    """Lends a client to each thread that needs one; connections stay open for the next. Safe for threads."""
+    """A thread-safe pool of clients. Connections are kept open for reuse."""
 
     def __init__(self, client: Client) -> None:
         self.endpoint = client.endpoint
@@ -18,7 +18,7 @@ class ClientPool:
 
     @contextmanager
     def client(self) -> Iterator[Client]:
-        """A client that nobody else uses until the end of the block."""
+        """Borrow a client for exclusive use during the ``with`` block."""
         try:
             client = self._idle.pop()
         except IndexError:
@@ -29,6 +29,6 @@ class ClientPool:
             self._idle.append(client)
 
     def close(self) -> None:
-        """Close the connections that are not in use; later ones are opened again."""
+        """Close the idle connections. The pool remains usable."""
         while self._idle:
             self._idle.pop().close()

@@ -1,4 +1,4 @@
-"""Repeats a request while the server is overloaded or unreachable."""
+"""Retries a request while the server is overloaded or unreachable."""
 
 from __future__ import annotations
 
@@ -14,9 +14,10 @@ _Answer = TypeVar("_Answer")
 
 
 def retry_wait_s(tries: int, asked_s: float | None) -> float | None:
-    """Wait before the next try after ``tries`` failed ones; None when there shall be no further one.
+    """Return the delay before the next attempt after ``tries`` failures, or None if no attempts remain.
 
-    The wait the server asked for counts, up to MAX_WAIT_S; without one the wait doubles from a quarter of a second.
+    A delay requested by the server is used if present. Otherwise the delay starts at 0.25 s and doubles with each
+    attempt. The delay never exceeds MAX_WAIT_S.
     """
     if tries >= MAX_TRIES:
         return None
@@ -24,9 +25,9 @@ def retry_wait_s(tries: int, asked_s: float | None) -> float | None:
 
 
 def retry(request: Callable[[], _Answer], on_retry: Callable[[ShellError], object] = lambda _: None) -> _Answer:
-    """The answer to a request that is harmless to repeat; ``on_retry`` is told why it is sent again.
+    """Return the result of an idempotent request, calling ``on_retry`` with the error before each retry.
 
-    Raises the last error after MAX_TRIES, and at once an error that a further try cannot mend.
+    Raises the last error after MAX_TRIES attempts. An error that is not retryable is raised immediately.
     """
     tries = 0
     while True:

@@ -1,6 +1,6 @@
-"""The shell: groups lines of input into statements, and runs each as a command of its own or as a query.
+"""The shell, which groups input lines into statements and runs each as a built-in command or as a query.
 
-``statements`` groups lines, ``command_parser`` parses one command, ``session`` runs it and prints the result. The
-terminal (``interactive``), a pipe and ``-execute`` share all three. To add a command, put its word into
-``command_parser``, its effect into ``session`` and a line into ``help_texts``.
+``statements`` groups lines, ``command_parser`` parses one command, and ``session`` runs it and prints the result. The
+terminal (``interactive``), pipes and ``-execute`` share all three. To add a command, add its keyword to
+``command_parser``, its implementation to ``session`` and its description to ``help_texts``.
 """

@@ -1,4 +1,4 @@
-"""Parses one line of input into a command of the shell, or into a query for the server."""
+"""Parses one line of input into a shell command or a query for the server."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class ValueCommand:
 
 @dataclass(frozen=True, slots=True)
 class Auth:
-    """``auth``: the session asks for a name or password that is None."""
+    """The ``auth`` command. The session prompts for a user name or password that is None."""
 
     username: str | None
     password: str | None
@@ -42,41 +42,47 @@ class Auth:
 
 @dataclass(frozen=True, slots=True)
 class Use:
-    """``use db`` or ``use db.rp``; ``database`` is None when no name can be read from ``line``."""
+    """The ``use db`` or ``use db.rp`` command. ``database`` is None if no name can be parsed from ``line``."""
 
     line: str
     database: str | None
     retention_policy: str | None
 
     def as_meant(self) -> Command:
-        """The command with plain blanks and quotes outside of quoted names, where there is no such database."""
+        """Return the command with typographic quotes and spaces outside quoted names converted to ASCII.
+
+        This is the fallback if the database does not exist under the name as typed.
+        """
         return parse_command(plain_outside(_QUOTED, self.line))
 
 
 @dataclass(frozen=True, slots=True)
 class Insert:
-    """``insert``: a point in line protocol; database and retention policy are None where the line names none."""
+    """The ``insert`` command: a point in line protocol. The database and retention policy are None if omitted."""
 
     database: str | None
     retention_policy: str | None
     point: str
 
     def as_meant(self) -> Insert:
-        """The same with plain blanks and quotes outside of strings, for a point that is refused as it was typed."""
+        """Return a copy with typographic quotes and spaces outside strings converted to ASCII.
+
+        This is the fallback if the server rejects the point as typed.
+        """
         return replace(self, point=plain_outside(_QUOTED, self.point))
 
     @property
     def is_sql(self) -> bool:
-        """Whether it is meant as in SQL: ``insert into cpu (v) values (1)``."""
+        """True if the command looks like a SQL statement, such as ``insert into cpu (v) values (1)``."""
         return "=" not in self.point and _SQL_VALUES.search(self.point) is not None
 
     def with_unit(self, precision: str) -> tuple[str, str]:
-        """The point, and the unit of its time for the server; the time may be written as results show it.
+        """Return the point and the precision to send with it. A formatted timestamp is converted to nanoseconds.
 
-        A point without a time gets nanoseconds: the server cuts its own time down to the unit, so that points would
-        replace each other.
+        A point without a timestamp is sent with nanosecond precision. The server truncates the current time to the
+        precision, so with a coarser unit successive points would overwrite each other.
         """
-        if _TIME_AT_END.search(self.point):  # no other part of a point can end with a number on its own
+        if _TIME_AT_END.search(self.point):  # only a timestamp can be a bare number at the end
             return self.point, "n" if precision == "rfc3339" else precision
         if written := _WRITTEN_TIME_AT_END.search(self.point):
             with contextlib.suppress(ValueError):
@@ -86,14 +92,14 @@ class Insert:
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """Statements for the server."""
+    """InfluxQL statements to send to the server."""
 
     text: str
 
 
 @dataclass(frozen=True, slots=True)
 class Sql:
-    """``sql``: a statement in SQL for the server."""
+    """The ``sql`` command: a SQL statement to send to the server."""
 
     text: str
 
@@ -115,7 +121,7 @@ COMMAND_WORDS = tuple(sorted({*_PLAIN_COMMANDS, *_VALUE_COMMANDS, "auth", "chunk
 
 
 def first_word(line: str) -> str:
-    """The line's first word in lower case, without a semicolon after it; empty for a blank line."""
+    """Return the first word in lowercase, without a trailing semicolon, or an empty string for a blank line."""
     words = plain_text(line).split(maxsplit=1)
     return words[0].rstrip(";").lower() if words else ""
 
@@ -146,7 +152,7 @@ def parse_command(line: str) -> Command:
 
 
 def parse_identifier(text: str) -> tuple[str, str] | None:
-    """The quoted or bare name at the start of ``text`` and the rest after it; None without a name."""
+    """Return the quoted or bare identifier at the start of ``text`` and the remaining text, or None."""
     match = _IDENTIFIER.match(text)
     if match is None:
         return None
@@ -169,7 +175,7 @@ def _parse_use(line: str, argument: str) -> Use:
 
 
 def _parse_insert(argument: str) -> Insert:
-    """``insert into`` names a policy, or a database and a policy, when a name and white space follow ``into``."""
+    """Parse the argument of ``insert``, which may start with ``into <rp>`` or ``into <db>.<rp>``."""
     if first_word(argument) != "into":
         return Insert(None, None, argument)
     first = parse_identifier(argument[len("into") :].lstrip())
@@ -185,5 +191,5 @@ def _parse_insert(argument: str) -> Insert:
 
 
 def quote_identifier(name: str) -> str:
-    """``name`` as a double-quoted identifier of InfluxQL."""
+    """Return ``name`` as a double-quoted InfluxQL identifier."""
     return '"' + name.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n") + '"'

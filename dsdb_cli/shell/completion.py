@@ -1,4 +1,4 @@
-"""Completes the word before the cursor with commands, keywords, databases and measurements. Pure."""
+"""Pure functions for tab completion of commands, keywords, databases and measurements."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _KEYWORD_TEXT = """
 """
 KEYWORDS = tuple(_KEYWORD_TEXT.split())
 MAX_NAMES = 1000
-"""Names of one kind that are requested and offered; a screen has no room for more."""
+"""The maximum number of database or measurement names to fetch and offer. More would not fit on the screen."""
 
 _LAST_WORD = re.compile(r'(?<!\\)"(?:\\.|[^"\\])*+$|(?<![^\s,()=;"])[^\s,()=;"]*+$')
 _BARE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*\Z")
@@ -30,7 +30,7 @@ _AFTER = re.compile(r"\b(\w++)\s++\Z")
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """Databases and measurements of the server, at most MAX_NAMES of each."""
+    """The server's database and measurement names, at most MAX_NAMES of each."""
 
     databases: Sequence[str] = ()
     measurements: Sequence[str] = ()
@@ -38,14 +38,14 @@ class Names:
 
 @dataclass(frozen=True, slots=True)
 class Completions:
-    """Candidates for the last ``replaces`` characters before the cursor."""
+    """Completion candidates, which replace the last ``replaces`` characters before the cursor."""
 
     candidates: tuple[str, ...]
     replaces: int
 
 
 def complete(text: str, names: Names) -> Completions:
-    """Candidates for the word at the end of ``text``, in the case of what was typed so far where case is free."""
+    """Return the completions for the last word of ``text``. Keywords follow the case that the user has typed."""
     match = _LAST_WORD.search(text)
     word = match.group() if match else ""
     before = text[: len(text) - len(word)]

@@ -22,12 +22,12 @@ _SECRET = re.compile(
 
 
 def holds_secret(line: str) -> bool:
-    """Whether the line may carry a password: a statement about users, an address with one, or auth."""
+    """Return True if the line may contain a password: a user statement, a URL with credentials, or ``auth``."""
     return _SECRET.search(plain_text(line)) is not None
 
 
 def history_entry(line: str) -> str | None:
-    """The entry for some input, joined to one line; None when it must not be stored."""
+    """Return the input as a single-line history entry, or None if it must not be stored."""
     entry = " ".join(line.split("\n")).strip()
     if not entry or len(entry) > MAX_ENTRY_CHARS or holds_secret(line):
         return None
@@ -35,7 +35,7 @@ def history_entry(line: str) -> str | None:
 
 
 def default_path() -> Path | None:
-    """The history file in the home directory; None where there is no home."""
+    """Return the path of the history file, or None if the user has no home directory."""
     try:
         return Path.home() / FILE_NAME
     except RuntimeError:
@@ -43,10 +43,10 @@ def default_path() -> Path | None:
 
 
 class HistoryFile:
-    """Entries, oldest first, in memory and in a file of mode 0600.
+    """The command history, oldest entry first, kept in memory and in a file with mode 0600.
 
-    A file that cannot be read or written costs the history of other sessions and nothing else: every method is silent
-    about it. Two shells may append at the same time; each entry is one write.
+    File errors are ignored, because they only affect the history of other sessions. Each entry is appended with a
+    single write, so several shells can share the file.
     """
 
     def __init__(self, path: Path | None) -> None:
@@ -55,7 +55,7 @@ class HistoryFile:
         self.entries: list[str] = self._load()
 
     def add(self, line: str) -> str | None:
-        """Add a line; returns its entry, None when it is not stored or repeats the last one."""
+        """Add a line and return its entry, or None if the line is not stored or repeats the previous entry."""
         entry = history_entry(line)
         if entry is None or (self.entries and self.entries[-1] == entry):
             return None

@@ -18,13 +18,13 @@ from dsdbd.text.typed_text import unix_lines
 
 PROMPT = "> "
 NAMES_AGE_S = 10.0
-"""Age at which the names for completion are requested again."""
+"""The age after which the cached names for completion are fetched again."""
 NAMES_TIMEOUT_S = 1.0
-"""Typing goes on without names when the server takes longer."""
+"""The timeout for fetching names. If the server is slower, completion works without them."""
 
 
 def run_interactive(client: Client, settings: Settings) -> int:
-    """Read and run lines until the user leaves; exit status 0."""
+    """Read and run input until the user exits, then return exit status 0."""
     history = HistoryFile(default_path())
     session = Session(client, settings, sys.stdout, ask=ask, history=lambda: history.entries)
     if os.environ.get("TERM", "dumb") in ("", "dumb"):
@@ -47,7 +47,7 @@ def run_interactive(client: Client, settings: Settings) -> int:
 
 
 def _run_all(session: Session, text: str) -> None:
-    """Run the statements of one input, which after a paste may be many lines, until one fails."""
+    """Run the statements in one input, which may be several pasted lines, until a statement fails."""
     for statement in group_lines(unix_lines(text).split("\n")):
         try:
             if not session.run(statement) or session.finished:
@@ -77,7 +77,7 @@ class NameCache:
         self._fetched_s = 0.0
 
     def names(self) -> Names:
-        """The names of the session's server and database; the last known ones when the server does not answer."""
+        """Return the current database and measurement names, or the cached names if the server is unreachable."""
         session = self._session
         database = session.settings.database
         source = (session.client.endpoint, session.client.credentials, database)
@@ -94,7 +94,7 @@ class NameCache:
                 measurements = response.first_column()
             self._names = Names(databases[:MAX_NAMES], measurements[:MAX_NAMES])
         except ShellError:
-            # Typing goes on without names; the next command reports the problem of the server.
+            # Continue without names. The next command will report the server error.
             self._names = self._names if source == self._source else Names()
         finally:
             client.close()
@@ -114,7 +114,7 @@ def _editing_reader(session: Session, history: HistoryFile) -> Callable[[], str]
             return list(reversed(history.entries))
 
         def append_string(self, string: str) -> None:
-            # The base class would keep every line in memory, also one with a password.
+            # The base class would keep every line in memory, including lines with passwords.
             entry = history.add(string)
             if entry is not None:
                 self._loaded_strings.insert(0, entry)

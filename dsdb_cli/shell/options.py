@@ -26,7 +26,7 @@ SHELL_FLAGS: Mapping[str, Kind] = {
 
 @dataclass(frozen=True, slots=True)
 class ShellOptions:
-    """Everything on the shell's command line; ``execute`` and ``sql`` are None when the flag was not given."""
+    """The shell's command-line options. ``execute`` and ``sql`` are None if the flag was not given."""
 
     server: ServerOptions
     database: str
@@ -45,7 +45,7 @@ class ShellOptions:
 
 
 def parse_shell(words: Sequence[str], environ: Mapping[str, str]) -> ShellOptions:
-    """Read the shell's command line. Raises UsageError."""
+    """Parse the shell's command line. Raises UsageError."""
     parsed = parse_flags(SHELL_FLAGS, words)
     refuse_arguments(parsed)
     return ShellOptions(

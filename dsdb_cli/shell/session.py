@@ -1,4 +1,4 @@
-"""Runs commands and queries of one user and holds the settings; shared by terminal, pipe and -execute."""
+"""The shell session, which runs commands and queries and holds the settings. Used by terminals, pipes and -execute."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ CONSISTENCIES = ("any", "one", "quorum", "all")
 
 @dataclass(slots=True)
 class Settings:
-    """Settings that commands of the shell change."""
+    """The session settings that shell commands can change."""
 
     database: str = ""
     retention_policy: str = ""
@@ -47,32 +47,32 @@ class Settings:
 
 
 def check_format(text: str) -> str:
-    """The format in lower case; raises ShellError for an unknown one."""
+    """Return the output format in lowercase. Raises ShellError if the format is unknown."""
     if text.lower() in FORMATS:
         return text.lower()
     raise ShellError(f'Unknown format "{text}". Please use json, csv, or column.')
 
 
 def check_precision(text: str) -> str:
-    """The precision in lower case; raises ShellError for an unknown one."""
+    """Return the precision in lowercase. Raises ShellError if the precision is unknown."""
     if text.lower() in PRECISIONS:
         return text.lower()
     raise ShellError(f'Unknown precision "{text}". Please use rfc3339, h, m, s, ms, u or ns.')
 
 
 def check_consistency(text: str) -> str:
-    """The level in lower case; raises ShellError for an unknown one."""
+    """Return the consistency level in lowercase. Raises ShellError if the level is unknown."""
     if text.lower() in CONSISTENCIES:
         return text.lower()
     raise ShellError(f'Unknown consistency level "{text}". Please use any, one, quorum, or all.')
 
 
 class Session:
-    """A connection with its settings; ``run`` prints results to ``out``.
+    """A shell session: a connection and its settings. ``run`` prints results to ``out``.
 
-    ``ask`` asks the user for a text (prompt, hidden). It is None without a terminal: then the format json prints JSON
-    documents only, which contain the errors, and ``error_shown`` stays False.
-    ``history`` returns the lines entered so far, oldest first.
+    ``ask(prompt, hidden)`` prompts the user for input, and is None if there is no terminal. In that case the json
+    format prints only JSON documents, which include the errors, and ``error_shown`` remains False. ``history`` returns
+    the lines entered so far, oldest first.
     """
 
     def __init__(
@@ -94,7 +94,7 @@ class Session:
         self._history = history
 
     def run(self, line: str) -> bool:
-        """Run one command or query; False when it failed. The reason is printed and stored in ``last_error``."""
+        """Run one command or query. On failure, print the error, store it in ``last_error`` and return False."""
         self.last_error, self.error_shown = None, False
         command = parse_command(line)
         try:
@@ -139,11 +139,11 @@ class Session:
         self._show(response)
 
     def _epoch(self) -> str | None:
-        """The unit of times in answers; None for RFC 3339."""
+        """Return the timestamp unit to request, or None for RFC 3339."""
         return None if self.settings.precision == "rfc3339" else self.settings.precision
 
     def _show(self, response: Response) -> None:
-        """Print an answer, and what is wrong with the statement."""
+        """Print a response, followed by its error, if any."""
         settings = self.settings
         is_for_people = settings.output_format == "column" or self._out.isatty()
         for line in render(response, settings.output_format, pretty=settings.pretty):
@@ -190,7 +190,7 @@ class Session:
             self._print(f"Using retention policy {policy}")
 
     def _write(self, command: Insert, database: str, policy: str) -> RequestRefused | None:
-        """Write a point; returns the error with which the server refuses it."""
+        """Write a point. Return the error if the server rejects the point, otherwise None."""
         settings = self.settings
         point, unit = command.with_unit(settings.precision)
         try:
@@ -235,7 +235,7 @@ class Session:
         self._print(f"Using retention policy {policy}")
 
     def _names(self, statement: str) -> list[str] | None:
-        """First column of the answer; None, after a warning, when the user may not run the statement."""
+        """Return the first column of a statement's result, or print a warning and return None if it is denied."""
         response = self.client.query(statement)
         error = response.first_error()
         if error is not None:
@@ -325,7 +325,7 @@ class Session:
 
 
 def settings_lines(settings: Settings, client: Client) -> list[str]:
-    """The six lines of ``settings``."""
+    """Return the output lines of the ``settings`` command."""
     return align(
         [
             ["Host", client.endpoint.address],

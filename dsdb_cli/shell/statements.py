@@ -1,4 +1,4 @@
-"""Groups lines of input into commands of the shell and statements of one or more lines."""
+"""Groups input lines into shell commands and statements, which may span several lines."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ STATEMENT_WORDS = (
 _FIRST_WORDS = frozenset(word.lower() for word in (*STATEMENT_WORDS, *COMMAND_WORDS))
 _STATEMENT_FIRST_WORDS = frozenset(word.lower() for word in STATEMENT_WORDS)
 
-# A statement that ends with one of these words contains the next one.
+# A statement that ends with one of these keywords continues with a nested statement.
 _AWAITS_STATEMENT = re.compile(
     r"(?:\b(?:begin|explain|analyze|union|union\s+all|except|intersect)|^sql(?:\s+with\b(?:(?!\bselect\b).)*+)?)\s*+$",
     re.DOTALL | re.IGNORECASE,
 )
 _BRACKETS = re.compile(r"\([^()]*\)")
-# Strings, names, comments and regular expressions: quotes and brackets inside them open nothing.
-# An unterminated one is matched to its end, so that it is scanned only once.
+# Matches strings, identifiers, comments and regular expressions, in which quotes and parentheses have no effect. An
+# unterminated token is matched to the end of the text, so that it is scanned only once.
 _QUOTED = re.compile(
     r"""'(?:\\.|[^'\\])*+'|"(?:\\.|[^"\\])*+"|--[^\n]*|/\*.*?\*/|(?:[=!]~|\bfrom)\s*+/(?:\\.|[^/\\\n])++/"""
     r"""|(?P<unterminated>(?:['"]|/\*).*)""",
@@ -43,11 +43,11 @@ _QUOTED = re.compile(
 )
 
 MAX_STATEMENT_CHARS = 1 << 20
-"""A longer statement runs without further lines, so that endless input cannot fill the memory."""
+"""A statement is cut off and run once it exceeds this length, so that endless input cannot exhaust memory."""
 
 
 def lines_of(stream: TextIO) -> Iterable[str]:
-    """The lines of standard input, each as soon as it is there; a file may be in UTF-16, and have any line ends."""
+    """Return an iterator over the lines of standard input, detecting UTF-16 and accepting any line endings."""
     if isinstance(stream, io.TextIOWrapper) and isinstance(stream.buffer, io.BufferedReader):
         codec, mark_bytes = encoding_of(stream.buffer.peek(4))
         stream.buffer.read(mark_bytes)
@@ -57,11 +57,12 @@ def lines_of(stream: TextIO) -> Iterable[str]:
 
 
 def group_lines(lines: Iterable[str]) -> Iterator[str]:
-    """Commands and statements, in order, each without white space around it.
+    """Yield the commands and statements in order, without surrounding whitespace.
 
-    A line continues the statement before it when that one is still open (a bracket, a quote, BEGIN without END), or
-    when the line's own first word begins neither a statement nor a command. Commands of the shell are one line each,
-    and so is a line that begins with no known word. A comment goes with the statement before it, or nowhere.
+    A line continues the previous statement if that statement is incomplete (an open parenthesis or quote, or BEGIN
+    without END), or if the line does not start with a statement or command keyword. Shell commands and input that
+    starts with an unknown word take one line each. A comment is attached to the preceding statement, or dropped if
+    there is none.
     """
     pending = ""
     for line in lines:
@@ -98,7 +99,7 @@ def _continues(pending: str, line: str) -> bool:
 
 
 def _without_brackets(text: str) -> str:
-    """A statement without what stands in round brackets, such as the questions that WITH names."""
+    """Return the statement without its parenthesized parts, such as the subqueries of a WITH clause."""
     while (shorter := _BRACKETS.sub("", text)) != text:
         text = shorter
     return text

@@ -1,5 +1,5 @@
-"""`dsdb top`: what the cluster does now, refreshing in the terminal.
+"""`dsdb top`: a live view of cluster activity in the terminal.
 
-``cluster`` asks the nodes, ``screen`` makes the lines for a terminal of any size from the answer, and ``live`` shows
-them and reads the keys. ``cells`` has the tables.
+``cluster`` fetches the data, ``screen`` lays it out for any terminal size, and ``live`` displays it and handles key
+presses. ``cells`` formats the tables.
 """
