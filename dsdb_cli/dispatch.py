@@ -101,8 +101,8 @@ def find_daemon(is_program: Callable[[Path], bool] = lambda path: os.access(path
         if is_program(candidate):
             return candidate
     raise ShellError(
-        f"The daemon's program {DAEMON} is neither beside {Path(sys.argv[0]).name} nor in PATH: "
-        "install the daemon, or set PATH to where it is."
+        f"Cannot find the daemon {DAEMON} next to {Path(sys.argv[0]).name} or in PATH: install the daemon, or add "
+        "its directory to PATH."
     )
 
 

@@ -97,4 +97,4 @@ def _convert(name: str, kind: Kind, raw: str) -> Value:
             return int(raw)
         except ValueError:
             pass
-    raise UsageError(f'invalid value "{raw}" for flag -{name}: it takes a {kind.value}')
+    raise UsageError(f'invalid value "{raw}" for flag -{name}: expected a {kind.value}')

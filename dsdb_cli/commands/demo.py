@@ -37,8 +37,8 @@ USAGE = """\
 Usage of dsdb demo:
   dsdb demo [-nodes 3] [-base-port P] [-keep]
 
-Starts a cluster of dsdbd processes on 127.0.0.1 with data in a temporary directory. Ctrl-C ends them and removes
-the data; -keep keeps it. Ports are 8088 and 8091, 8188 and 8191 … where these are free.
+Starts a cluster of dsdbd processes on 127.0.0.1 with data in a temporary directory. Ctrl-C stops the cluster and
+removes the data, unless you pass -keep. The nodes use ports 8088 and 8091, 8188 and 8191 … if they are free.
 """
 FLAGS: Mapping[str, Kind] = {
     "nodes": Kind.INTEGER,
@@ -84,7 +84,7 @@ def run_demo(words: Sequence[str]) -> int:
             cluster.stop()
             atexit.unregister(cluster.kill)
             if keep:
-                print(f"The data stays in {directory}.")
+                print(f"The data is kept in {directory}.")
             else:
                 shutil.rmtree(directory, ignore_errors=True)
 
@@ -98,10 +98,10 @@ def _run(cluster: Cluster, signals: Signals, *, keep: bool) -> int:
         for sentence in cluster.ended():
             print(sentence, flush=True)
         if not cluster.running:
-            print("Every node has ended.", flush=True)
+            print("All nodes have exited.", flush=True)
             return 1
         time.sleep(POLL_S)
-    print("\nEnding the cluster …", flush=True)
+    print("\nStopping the cluster …", flush=True)
     return 0
 
 
@@ -172,13 +172,13 @@ class Cluster:
 
     def _wait_for(self, node: _Node, count: int, deadline_s: float) -> None:
         client = Client(Endpoint(HOST, node.plan.port))
-        missing: str | None = "it did not answer"
+        missing: str | None = "it is unreachable"
         try:
             while missing is not None and not self._signals.count:
                 status = node.process.poll()
                 if status is not None:
                     raise ShellError(
-                        f"Node {node.plan.number} ended with {_exit_text(status)}.\n{_log_tail(node.plan)}"
+                        f"Node {node.plan.number} exited with {_exit_text(status)}.\n{_log_tail(node.plan)}"
                     )
                 if time.monotonic() > deadline_s:
                     raise ShellError(
@@ -200,7 +200,7 @@ class Cluster:
             status = node.process.poll()
             if status is not None and not node.reported:
                 node.reported = True
-                sentences.append(f"Node {node.plan.number} ended with {_exit_text(status)}; log: {node.plan.log_path}")
+                sentences.append(f"Node {node.plan.number} exited with {_exit_text(status)}; log: {node.plan.log_path}")
         return sentences
 
     def stop(self) -> None:

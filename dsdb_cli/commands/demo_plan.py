@@ -59,12 +59,14 @@ def plan_ports(
     base = base_port if base_port is not None else DEFAULT_BASE_PORT
     wanted = [(base + PORT_STEP * index, base + PORT_STEP * index + META_PORT_OFFSET) for index in range(count)]
     if base < 1 or wanted[-1][1] > 65535:
-        raise UsageError(f"-base-port {base} leaves no room for {count} nodes: ports go from 1 to 65535")
+        raise UsageError(f"-base-port {base} is out of range for {count} nodes: ports must be between 1 and 65535")
     pairs = []
     for pair in wanted:
         taken = [port for port in pair if not is_free(port)]
         if taken and base_port is not None:
-            raise UsageError(f"port {taken[0]} is in use: choose another -base-port, or none to take free ports")
+            raise UsageError(
+                f"port {taken[0]} is in use: choose another -base-port, or omit the flag to use free ports"
+            )
         pairs.append((free_port(), free_port()) if taken else pair)
     return pairs
 
@@ -149,6 +151,6 @@ def welcome_lines(plans: Sequence[NodePlan], process_ids: Sequence[int], keep: b
         f"  dsdb status -port {first.port}",
     ]
     if len(plans) > 1:
-        lines.append(f"  kill -9 {process_ids[-1]}    # and see what status says")
+        lines.append(f"  kill -9 {process_ids[-1]}    # then run dsdb status again")
     data = "keeps its data" if keep else "removes its data"
-    return [*lines, "", f"Ctrl-C ends the cluster and {data}."]
+    return [*lines, "", f"Ctrl-C stops the cluster and {data}."]

@@ -24,21 +24,22 @@ USAGE = """\
 Usage of dsdb export:
   dsdb export [flags] TARGET
 
-Writes all points of the cluster, or some, to TARGET, which gets its name when it is complete.
+Exports all or some of the cluster's points to TARGET. The output is renamed to TARGET when it is complete.
 
-  -format 'lines'             one file of line protocol with the statements that make databases and policies, for
-                              dsdb import and influx -import; packed with gzip if its name ends in .gz; - prints it
+  -format 'lines'             one line protocol file, with statements that create the databases and retention
+                              policies, for dsdb import and influx -import; compressed with gzip if the name ends
+                              in .gz; use - for standard output
   -format 'parquet'           a directory with DATABASE/POLICY/MEASUREMENT/day=2026-01-31/*.parquet
   -format 'csv'               a directory with DATABASE/POLICY/MEASUREMENT.csv
-  -database 'name'            only this database
-  -policy 'name'              only this retention policy
-  -from 'time', -to 'time'    from this time up to, not including, that one: 2026-01-31, 2026-01-31T12:00:00Z, or 30d
-                              for 30 days ago
-  -overwrite                  replace a file that exists
+  -database 'name'            export only this database
+  -policy 'name'              export only this retention policy
+  -from 'time', -to 'time'    start (inclusive) and end (exclusive) of the time range: 2026-01-31,
+                              2026-01-31T12:00:00Z, or 30d for 30 days ago
+  -overwrite                  replace an existing file
   -no-escape                  in CSV, do not put an apostrophe before strings that a spreadsheet would evaluate
   -allow-stale                also export replicas that may have missed writes, if their other owners are unreachable
   -host, -port, -username, -password, -ssl, -unsafeSsl
-                              any node of the cluster, as for the shell
+                              connection flags, as for the shell; any node of the cluster will do
 
 Exit status: 0 success, 1 failure or an incomplete export, 2 invalid command line.
 """

@@ -55,10 +55,12 @@ def parse_export(words: Sequence[str], environ: Mapping[str, str]) -> ExportOpti
     parsed = Parsed(values, ())
     show_help = parsed.switch("h") or parsed.switch("help")
     if len(targets) != 1 and not show_help:
-        raise UsageError(f"dsdb export takes one target, not {len(targets)}: a file, a directory, or - for the screen")
+        raise UsageError(
+            f"dsdb export takes one target, not {len(targets)}: a file, a directory, or - for standard output"
+        )
     output_format = parsed.text("format", "lines")
     if output_format not in FORMATS:
-        raise UsageError(f'invalid value "{output_format}" for flag -format: it takes {", ".join(FORMATS)}')
+        raise UsageError(f'invalid value "{output_format}" for flag -format: must be one of {", ".join(FORMATS)}')
     if parsed.switch("no-escape") and output_format != "csv":
         raise UsageError("-no-escape applies only to -format csv")
     now_ns = time.time_ns()

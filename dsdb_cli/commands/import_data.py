@@ -18,22 +18,22 @@ USAGE = """\
 Usage of dsdb import:
   dsdb import [flags] SOURCE...
 
-Copies databases and points into the cluster. A SOURCE is recognised by its content:
+Copies databases and points into the cluster. The type of each SOURCE is detected from its content:
   http://old:8086             a running InfluxDB 1.x or DSDB
-  file                        line protocol, or what influx_inspect export writes; also packed with gzip
-  table.csv                   a table with a header, also as spreadsheets save it, and answers of InfluxDB as CSV
-  table.parquet               a Parquet file, or a directory of them
-  directory                   a backup of InfluxDB 1.x (influxd backup), or its data directory while it is stopped
-  /var/lib/dsdb/data          the data directory of a stopped DSDB node, its parent, a shard, or set-aside shards
+  file                        line protocol or the output of influx_inspect export, optionally compressed with gzip
+  table.csv                   a table with a header, such as a spreadsheet export or InfluxDB query results as CSV
+  table.parquet               a Parquet file, or a directory of Parquet files
+  directory                   an InfluxDB 1.x backup (influxd backup), or the data directory of a stopped InfluxDB
+  /var/lib/dsdb/data          the data directory of a stopped DSDB node, its parent, a shard, or quarantined shards
 
-Flags of what is read:
-  -database 'name'            only this database; where the source names none, the one that gets the points
-  -policy 'name'              the same for the retention policy
-  -since 'time', -to 'time'   only points of this range: 2026-01-31, 2026-01-31T12:00:00Z, or 30d for 30 days ago
-  -precision 'h|m|s|ms|u|ns'  unit of times that are numbers (default ns)
+Source flags:
+  -database 'name'            import only this database; the target database if the source does not specify one
+  -policy 'name'              import only this retention policy; the target if the source does not specify one
+  -since 'time', -to 'time'   import only this time range: 2026-01-31, 2026-01-31T12:00:00Z, or 30d for 30 days ago
+  -precision 'h|m|s|ms|u|ns'  unit of numeric timestamps (default ns)
   -source-username 'name', -source-password 'password'
-                              user of the server that is read; -source-password '' asks for the password;
-                              also from DSDB_SOURCE_USERNAME and DSDB_SOURCE_PASSWORD
+                              credentials for the source server; -source-password '' prompts for the password;
+                              also read from DSDB_SOURCE_USERNAME and DSDB_SOURCE_PASSWORD
 
 Flags for tables; each one overrides what is detected:
   -tags 'a,b'                 columns that are tags; the other columns are fields
@@ -43,7 +43,7 @@ Flags for tables; each one overrides what is detected:
                               the column or columns that contain the time
   -time-format '%d.%m.%Y %H:%M'
                               format of the time, as for strptime; excel for the day numbers of a spreadsheet
-  -timezone 'Europe/Berlin'   time zone or UTC offset of times without a zone (default UTC)
+  -timezone 'Europe/Berlin'   time zone or UTC offset of timestamps without a zone (default UTC)
   -dates 'day-first|month-first|year-first', -decimal 'point|comma'
                               how to read 01/02/26 and 1.234
   -types 'a=float,b=string'   field types: float, integer, string or boolean
@@ -58,15 +58,15 @@ Flags for the directories of a DSDB node; import all replicas with one command:
   -newdb 'name'               import the database given by -database under this name
   -force                      also import shards whose points may have been dropped or deleted since
 
-Flags of what is written:
+Write flags:
   -dry-run                    print the detected layout, the time range and three sample points; write nothing
-  -pps 'number'               points per second (default 0: as fast as it can)
+  -pps 'number'               maximum points per second (default 0: unlimited)
   -consistency 'any|one|quorum|all'
-                              owners that must confirm a write (default any; quorum for the directories of a node)
+                              write consistency level (default any; quorum for the directories of a node)
   -host, -port, -username, -password, -ssl, -unsafeSsl
-                              the cluster, as for the shell
+                              connection flags for the target cluster, as for the shell
 
-Run the same command again to resume an interrupted import. At the end, the import queries the cluster to verify it.
+Rerun the same command to resume an interrupted import. At the end, the import queries the cluster to verify it.
 Exit status: 0 everything is stored, 1 something was rejected, is missing or failed, 2 invalid command line.
 """
 _COLLECTED_OBJECTS = 1_000_000
@@ -86,7 +86,7 @@ def run_import(words: Sequence[str], environ: Mapping[str, str]) -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     gc.set_threshold(_COLLECTED_OBJECTS)
     if options.ask_source_password:
-        credentials = Credentials(options.source.credentials.username, ask("password of the source: ", True))
+        credentials = Credentials(options.source.credentials.username, ask("source password: ", True))
         options = replace(options, source=replace(options.source, credentials=credentials))
     if options.dry_run:
         results = [dry_run(location, options.source) for location in options.locations]

@@ -91,7 +91,9 @@ def parse_import(words: Sequence[str], environ: Mapping[str, str]) -> ImportOpti
         _check_flags(parsed, locations, reads_nodes=reads_nodes)
     consistency = parsed.text("consistency", "quorum" if reads_nodes else "any")
     if consistency not in _CONSISTENCIES:
-        raise UsageError(f'invalid value "{consistency}" for flag -consistency: it takes {", ".join(_CONSISTENCIES)}')
+        raise UsageError(
+            f'invalid value "{consistency}" for flag -consistency: must be one of {", ".join(_CONSISTENCIES)}'
+        )
     return ImportOptions(
         server_options(parsed, environ),
         tuple(locations),
@@ -125,7 +127,7 @@ def _check_flags(parsed: Parsed, locations: Sequence[str], *, reads_nodes: bool)
 def _source_options(parsed: Parsed, environ: Mapping[str, str]) -> SourceOptions:
     precision = parsed.text("precision")
     if precision and precision not in PRECISION_NS:
-        raise UsageError(f'invalid value "{precision}" for flag -precision: it takes h, m, s, ms, u or ns')
+        raise UsageError(f'invalid value "{precision}" for flag -precision: must be h, m, s, ms, u or ns')
     now_ns = time.time_ns()
     since, to = parsed.text("since"), parsed.text("to")
     return SourceOptions(

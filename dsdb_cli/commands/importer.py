@@ -59,9 +59,11 @@ class Importer:
         if not options.path:
             raise ShellError("file argument required")
         if options.precision == "rfc3339":
-            raise ShellError("The times of an import file are numbers: -precision takes h, m, s, ms, u or ns here.")
+            raise ShellError(
+                "Timestamps in an import file are integers: -precision must be h, m, s, ms, u or ns with -import."
+            )
         wanted = SourceOptions(database=options.database, precision=options.precision, selects=False)
-        place = "its beginning"
+        place = "the start"
         try:
             for item in open_source(options.path, wanted).read():
                 if isinstance(item, Points) and item.line:

@@ -19,30 +19,30 @@ from dsdb_cli.terminal import shown_document
 
 USAGE = """\
 Usage of dsdb node:
-  dsdb node list                    every node with its shards, their bytes, and what is on the way
-  dsdb node add <id>                give a node that has joined its share of the shards
-  dsdb node drain <id>              move every shard away from a node, which stays a member
-  dsdb node cancel <id>             end a drain or an addition: the node keeps the shards that it has now
-  dsdb node remove <id>             drain a node and take it out of the cluster
-  dsdb node replace <old> <new>     move the shards of one node, dead or alive, to another and remove the first
-  dsdb node rebalance               even out what the nodes hold, and move copies that share a zone apart
-  dsdb node pause <id> -for 4h      expect a node to be away for maintenance: nothing is copied because of it
-  dsdb node resume <id>             end the pause before its time
-  dsdb node invite                  print the command that starts a new machine as a node, once, within an hour
-  dsdb node renew-secret            give all nodes a new cluster secret, while they serve
+  dsdb node list                    list the nodes with their shard counts, sizes and pending transfers
+  dsdb node add <id>                move a share of the shards to a node that has joined
+  dsdb node drain <id>              move all shards off a node; the node remains a member
+  dsdb node cancel <id>             cancel a drain or an add; the node keeps its current shards
+  dsdb node remove <id>             drain a node and remove it from the cluster
+  dsdb node replace <old> <new>     move the shards of <old>, whether it is up or down, to <new> and remove <old>
+  dsdb node rebalance               even out the shards across nodes, and spread replicas across zones
+  dsdb node pause <id> -for 4h      pause a node for maintenance; its shards are not re-replicated while it is down
+  dsdb node resume <id>             end a pause early
+  dsdb node invite                  print a command that joins a new node; it is valid once, for one hour
+  dsdb node renew-secret            rotate the cluster secret on all nodes without downtime
   dsdb node acknowledge-loss <id>   clear a node's warning about lost points
-  dsdb node set-aside <id>          move a node's shards that the recovered metadata does not know to .set-aside
+  dsdb node set-aside <id>          move a node's shards that are not in the recovered metadata to .set-aside
 
-Flags, before the numbers or after:
-  -dry-run                          only say what would move, and about how long that takes
-  -detach                           begin, and do not wait for the end
-  -for <duration>                   how long a pause lasts, such as 30m or 4h (default 1h)
-  -format 'text|json'               of list and -dry-run (default text)
-  -host, -port, -username, -password, -ssl, -unsafeSsl    as everywhere
+Flags, before or after the IDs:
+  -dry-run                          print the planned moves and their estimated duration; change nothing
+  -detach                           start the operation and do not wait for it to finish
+  -for <duration>                   duration of a pause, such as 30m or 4h (default 1h)
+  -format 'text|json'               output format of list and -dry-run (default text)
+  -host, -port, -username, -password, -ssl, -unsafeSsl    connection flags, as for the shell
 
-An <id> is a number of SHOW SERVERS or dsdb node list, of the points or of the metadata. Writes and queries go on
-meanwhile. A command that was broken off goes on when it is given again.
-Exit status: 0 done, 1 refused or failed, 2 wrong command line or no answer.
+An <id> is a data node ID or a meta node ID from SHOW SERVERS or dsdb node list. Writes and queries continue while
+shards move. To resume an interrupted command, rerun it.
+Exit status: 0 success, 1 rejected or failed, 2 invalid command line or server unreachable.
 """
 TIMEOUT_S = 60.0
 POLL_S = 0.5
@@ -53,14 +53,14 @@ _ONCE = frozenset({"add", "rebalance"})
 _MOVE_NOTHING = frozenset({"cancel", "pause", "resume"})
 _LIST_HEADER = ("DATA", "META", "TCP", "STATE", "SHARDS", "INCOMING", "LEAVING", "BYTES", "HANDOFF")
 _DONE = {
-    "add": "node {node} has its share",
-    "drain": "node {node} owns no shards any more",
-    "cancel": "node {node} keeps the shards that it has; copies that were on the way from it or to it have ended",
+    "add": "node {node} has its share of the shards",
+    "drain": "node {node} no longer owns any shards",
+    "cancel": "node {node} keeps its current shards; its pending shard transfers were cancelled",
     "remove": "node {node} was removed",
     "replace": "node {node} was replaced by node {to} and removed",
     "rebalance": "the shards are balanced",
-    "pause": "node {node} is paused: stop it when you want; dsdb node resume {node} ends the pause",
-    "resume": "node {node} is not paused any more",
+    "pause": "node {node} is paused and can be stopped now; dsdb node resume {node} ends the pause",
+    "resume": "node {node} is no longer paused",
 }
 
 
@@ -180,13 +180,13 @@ class PlacementChange:
             return 0
         applied = self._retry(lambda: self._post("/cluster/apply"))
         if self._options.detach and applied["done"] is not True:
-            print("begun: dsdb node list shows how far it is")
+            print("started: run dsdb node list to see the progress")
             return 0
         try:
             self._wait(applied)
         except KeyboardInterrupt:
             print(
-                "\nnot waited for: what was ordered goes on, dsdb node list shows how far it is",
+                "\nstopped waiting: the operation continues in the background; run dsdb node list to see the progress",
                 file=sys.stderr,
             )
             raise
@@ -239,11 +239,12 @@ def _require_document(client: Client, status: int, document: Any) -> Any:
         return document
     if status == 401:
         raise RequestRefused(
-            status, f"{url} asks for a user: give -username and -password, or DSDB_USERNAME and DSDB_PASSWORD."
+            status,
+            f"{url} requires authentication: pass -username and -password, or set DSDB_USERNAME and DSDB_PASSWORD.",
         )
     reason = document.get("error") if isinstance(document, Mapping) else None
     if reason is None:
-        raise BadAnswer(f"{url} answers with {status}: it is none of a DSDB cluster, or of another version.")
+        raise BadAnswer(f"{url} returned status {status}: it is not a DSDB node, or it runs a different version.")
     raise RequestRefused(status, str(reason))
 
 
@@ -255,12 +256,15 @@ def plan_lines(plan: Mapping[str, Any]) -> list[str]:
     if notes:
         return notes
     surplus = [
-        f"shard {copy['shard']} has more copies than its policy asks for: data node {copy['from']} gives up its own"
+        (
+            f"shard {copy['shard']} has more replicas than its replication factor: the replica on data node "
+            f"{copy['from']} will be removed"
+        )
         for copy in plan.get("removals") or ()
     ]
     surplus += _leaving_lines(plan)
     if not moves:
-        return surplus if plan.get("removals") else ["nothing has to move", *surplus]
+        return surplus if plan.get("removals") else ["no shards need to move", *surplus]
     lines = [f"{_copies(len(moves))}, {size_text(int(plan['bytes']))}, about {duration_text(float(plan['seconds']))}:"]
     for move in moves:
         replaced = f", in place of data node {move['replaces']}" if move.get("replaces") else ""
@@ -281,15 +285,15 @@ def _leaving_lines(plan: Mapping[str, Any]) -> list[str]:
         # At most five meta nodes are voters.
         spare = min((int(votes) - 1) // 2, 2)
         lines.append(
-            f"meta nodes left: {votes}; the metadata can change while at most {spare} of them are away"
+            f"meta nodes left: {votes}; metadata changes remain possible with up to {spare} of them down"
             if spare
-            else f"meta nodes left: {votes}; the metadata cannot change while one of them is away"
+            else f"meta nodes left: {votes}; metadata changes are impossible while any of them is down"
         )
     return lines
 
 
 def _copies(count: int) -> str:
-    return "1 copy" if count == 1 else f"{count} copies"
+    return "1 shard transfer" if count == 1 else f"{count} shard transfers"
 
 
 def progress_line(moves: Sequence[Mapping[str, Any]], total_copies: int) -> str:
@@ -301,6 +305,6 @@ def progress_line(moves: Sequence[Mapping[str, Any]], total_copies: int) -> str:
     total_bytes = sum(int(move["total_bytes"]) for move in moves)
     active = sum(1 for move in moves if move["state"] not in ("waiting", "failed"))
     errors = [str(move["error"]) for move in moves if move.get("error")]
-    line = f"{total_copies - len(moves)} of {_copies(total_copies)} made, {active} under way"
+    line = f"{total_copies - len(moves)} of {_copies(total_copies)} complete, {active} in progress"
     line += f": {size_text(min(done_bytes, total_bytes))} of {size_text(total_bytes)}" if active else ""
     return line + (f"; {errors[0]}" if errors else "")

@@ -14,7 +14,7 @@ def _set_aside(node: int, response: Mapping[str, Any]) -> str:
     if not response["shards"]:
         return f"node {node} has no unknown shards"
     shards, directory = ", ".join(map(str, response["shards"])), response["directory"]
-    return f"shards {shards} were set aside. To load them, run on node {node}: sudo dsdb import {directory}"
+    return f"shards {shards} were quarantined. To load them, run on node {node}: sudo dsdb import {directory}"
 
 
 LOSS_COMMANDS: Mapping[str, Callable[[int, Mapping[str, Any]], str]] = {

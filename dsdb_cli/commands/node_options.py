@@ -27,7 +27,7 @@ NODE_COMMANDS = {
     "set-aside": 1,
 }
 """The number of node IDs that each `dsdb node` command takes."""
-_ID_COUNTS = ("no numbers of nodes", "the number of one node", "two numbers of nodes, the old one and the new one")
+_ID_COUNTS = ("no node IDs", "one node ID", "two node IDs (old and new)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,13 +60,13 @@ def parse_node(words: Sequence[str], environ: Mapping[str, str]) -> NodeOptions:
     show_help = parsed.switch("h") or parsed.switch("help")
     command, *texts = arguments or [""]
     if not show_help and command not in NODE_COMMANDS:
-        wrong = f'unknown command "{command}" of dsdb node' if command else "dsdb node needs a command"
-        raise UsageError(f"{wrong}: it has {', '.join(NODE_COMMANDS)}")
+        wrong = f'unknown command "{command}" for dsdb node' if command else "dsdb node needs a command"
+        raise UsageError(f"{wrong}: expected one of {', '.join(NODE_COMMANDS)}")
     numbers = [] if show_help else [_node_number(text) for text in texts]
     if not show_help and len(numbers) != NODE_COMMANDS[command]:
         raise UsageError(f"dsdb node {command} takes {_ID_COUNTS[NODE_COMMANDS[command]]}, not {len(numbers)}")
     if "for" in values and command != "pause":
-        raise UsageError(f"-for belongs to dsdb node pause, not to {command}")
+        raise UsageError(f"-for applies only to dsdb node pause, not to {command}")
     if "dry-run" in values and command in LOSS_COMMANDS:
         raise UsageError(f"dsdb node {command} does not support -dry-run")
     output_format = text_or_json(parsed, "node")
@@ -86,5 +86,5 @@ def parse_node(words: Sequence[str], environ: Mapping[str, str]) -> NodeOptions:
 
 def _node_number(text: str) -> int:
     if not text.isdecimal() or not 0 < int(text) < 1 << 63:
-        raise UsageError(f'"{text}" is no number of a node: dsdb node list shows them')
+        raise UsageError(f'"{text}" is not a valid node ID: dsdb node list shows the IDs')
     return int(text)

@@ -16,8 +16,8 @@ def _invite(post: Post) -> int:
     found = shown_document(post("/cluster/invite"))
     print(f"dsdbd -join {found['join']} -invitation {found['invitation']}")
     print(
-        "Run it on the new machine within an hour; it is valid once. With the Debian package, put the flags in "
-        'DSDB_OPTS="…" in /etc/default/dsdb instead, and run: sudo service dsdb restart',
+        "Run this command on the new host within an hour; it is valid once. With the Debian package, put the "
+        'flags in DSDB_OPTS="…" in /etc/default/dsdb instead, and run: sudo service dsdb restart',
         file=sys.stderr,
     )
     return 0

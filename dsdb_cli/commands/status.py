@@ -20,8 +20,8 @@ USAGE = """\
 Usage of dsdb status:
   dsdb status [-host H] [-port P] [-username U] [-password PW] [-ssl] [-unsafeSsl] [-format text|json]
 
-Asks one node for the state of the cluster. Exit status: 0 all is well, 1 something needs attention,
-2 no answer.
+Prints the state of the cluster as reported by one node.
+Exit status: 0 healthy, 1 something needs attention, 2 the status could not be retrieved.
 """
 TIMEOUT_S = 10.0
 EXIT_PASS, EXIT_DEGRADED, EXIT_NO_ANSWER = 0, 1, 2
@@ -123,13 +123,13 @@ def _losses(borne: Mapping[str, Any]) -> list[str]:
     The list is empty if the server is too old to report its fault tolerance.
     """
     ends = {
-        "metadata": "the metadata can no longer change",
-        "reads": "points can no longer be read",
-        "writes": "points can no longer be written",
+        "metadata": "metadata changes",
+        "reads": "reads",
+        "writes": "writes",
     }
     known = {what: int(borne[what]) for what in ends if borne.get(what) is not None}
     if known.get("reads") == known.get("writes") and "reads" in known:
-        ends["reads"] = "points can no longer be read or written"
+        ends["reads"] = "reads and writes"
         del known["writes"]
     return [
         f"{'' if number else 'losses':<8} {_loss(spare, ends[what])}"
@@ -139,9 +139,9 @@ def _losses(borne: Mapping[str, Any]) -> list[str]:
 
 def _loss(spare: int, end: str) -> str:
     if spare < 0:
-        return f"too many nodes are lost: {end}"
+        return f"{end} are unavailable because too many nodes are down"
     if not spare:
-        return f"when one more node is lost, {end}"
+        return f"{end} cannot tolerate another node failure"
     return f"{spare} more {'node' if spare == 1 else 'nodes'} may be lost before {end}"
 
 
@@ -151,22 +151,22 @@ def _activity(document: Mapping[str, Any]) -> list[str]:
     lines = []
     parts = []
     if copies := int(moves.get("copies") or 0):
-        parts.append(f"{copies} copies to take, {size_text(int(moves['copied_bytes']))} so far")
+        parts.append(f"{copies} shard transfers pending, {size_text(int(moves['copied_bytes']))} copied")
     if missing := int(moves.get("missing") or 0):
-        parts.append(f"{missing} copies to make")
+        parts.append(f"{missing} replicas to create")
     if surplus := int(moves.get("surplus") or 0):
-        parts.append(f"{surplus} copies to remove")
+        parts.append(f"{surplus} replicas to remove")
     if draining := moves.get("draining"):
         parts.append(f"draining: data node {', '.join(map(str, draining))}")
     if parts:
         lines.append(f"moves    {'; '.join(parts)}")
     if hint_bytes is not None and int(hint_bytes):
-        lines.append(f"handoff  {size_text(int(hint_bytes))} of writes wait for nodes that were away")
+        lines.append(f"handoff  {size_text(int(hint_bytes))} of hints queued for nodes that were unreachable")
     backup = document.get("backup")
     if isinstance(backup, Mapping):
         age_s = backup.get("age_s")
         last = "none yet" if age_s is None else f"{duration_text(float(age_s))} ago"
-        under_way = ", another one is under way" if backup.get("is_running") else ""
+        under_way = ", another backup is in progress" if backup.get("is_running") else ""
         lines.append(f"backup   {last}, to {value_text(backup.get('destination'))}{under_way}")
     return lines
 
@@ -177,13 +177,13 @@ def _encryption(nodes: Sequence[Mapping[str, Any]]) -> list[str]:
     others = [value_text(node.get("tcp_addr")) for node in up if not node.get("encrypts")]
     if len(others) == len(up):
         return []
-    missing = f"; not yet {', '.join(others)}" if others else ""
-    return [f"secrecy  {len(up) - len(others)} of {len(up)} nodes encrypt what they send to others{missing}"]
+    missing = f"; not yet enabled on {', '.join(others)}" if others else ""
+    return [f"encryption {len(up) - len(others)} of {len(up)} nodes encrypt inter-node traffic{missing}"]
 
 
 def _leader(document: Mapping[str, Any]) -> str:
     leader = document.get("leader")
-    where = "none: metadata cannot change"
+    where = "none: metadata changes are unavailable"
     if isinstance(leader, Mapping):
         where = f"meta node {value_text(leader.get('meta_id'))} at {value_text(leader.get('tcp_addr'))}"
     return f"{where}, term {value_text(document.get('term'))}, commit index {value_text(document.get('commit_index'))}"

@@ -89,13 +89,13 @@ def _types(text: str) -> dict[str, str]:
         column, sign, wanted = (start + part).rpartition("=")
         start = "" if sign else f"{start}{part},"
         if sign and (not column or wanted not in _TYPES):
-            raise _invalid("types", part, f"column=type with one of {', '.join(_TYPES)}")
+            raise _invalid("types", part, f"column=type, where type is one of {', '.join(_TYPES)}")
         if sign:
             types[column.strip()] = wanted
     if start:
-        raise _invalid("types", start[:-1], f"column=type with one of {', '.join(_TYPES)}")
+        raise _invalid("types", start[:-1], f"column=type, where type is one of {', '.join(_TYPES)}")
     return types
 
 
 def _invalid(flag: str, value: str, expected: str) -> UsageError:
-    return UsageError(f'invalid value "{value}" for flag -{flag}: it takes {expected}')
+    return UsageError(f'invalid value "{value}" for flag -{flag}: expected {expected}')

@@ -20,15 +20,15 @@ Usage of dsdb top:
   dsdb top [-interval SECONDS] [-batch] [-n COUNT] [-format text|json]
            [-host H] [-port P] [-username U] [-password PW] [-ssl] [-unsafeSsl]
 
-Shows what the cluster does now: nodes, running queries, and who writes what. Rates are those of the
-last ten seconds. Any node answers for all.
+Shows current cluster activity: nodes, running queries, and writers. Rates are averaged over the
+last ten seconds. Any node can report on the whole cluster.
 
-  -interval SECONDS   time between two readings (default 2)
-  -batch              print it once and leave; so it is, too, where the output is no terminal
-  -n COUNT            print it so many times
+  -interval SECONDS   time between updates (default 2)
+  -batch              print once and exit; the default if the output is not a terminal
+  -n COUNT            print COUNT updates and exit
 
-Keys: q quit, s sort the nodes by the next column, up and down choose a query, k end it, p pause.
-Exit status: 0; 2 without an answer.
+Keys: q quit, s sort the nodes by the next column, up and down select a query, k kill it, p pause.
+Exit status: 0 success, 2 the status could not be retrieved.
 """
 FLAGS: Mapping[str, Kind] = {**SERVER_FLAGS, "interval": Kind.TEXT, "n": Kind.INTEGER, "batch": Kind.SWITCH}
 EXIT_NO_ANSWER = 2
@@ -53,7 +53,7 @@ def parse_top(words: Sequence[str], environ: Mapping[str, str]) -> TopOptions:
     output_format = text_or_json(parsed, "top")
     count = parsed.integer("n", int(parsed.switch("batch") or output_format == "json"))
     if count < 0 or ("n" in parsed.values and not count):
-        raise UsageError(f'invalid value "{count}" for flag -n: it is printed once or more')
+        raise UsageError(f'invalid value "{count}" for flag -n: must be at least 1')
     return TopOptions(
         server_options(parsed, environ),
         _interval_s(parsed.text("interval", "2")),
@@ -69,7 +69,7 @@ def _interval_s(text: str) -> float:
     except ValueError:
         interval_s = 0.0
     if not 0.1 <= interval_s <= _LONGEST_INTERVAL_S:
-        raise UsageError(f'invalid value "{text}" for flag -interval: it takes seconds, from 0.1 to 3600')
+        raise UsageError(f'invalid value "{text}" for flag -interval: must be between 0.1 and 3600 seconds')
     return interval_s
 
 

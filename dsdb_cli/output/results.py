@@ -69,7 +69,7 @@ def merge_documents(documents: Iterable[Any]) -> Response:
     open_series = False
     for document in documents:
         if not isinstance(document, Mapping):
-            raise ValueError("a document of the answer is not an object")  # noqa: TRY004 - bad input
+            raise ValueError("a document in the response is not a JSON object")  # noqa: TRY004 - bad input
         if "error" in document:
             response.error = str(document["error"])
         for raw in document.get("results") or ():

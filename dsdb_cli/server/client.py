@@ -75,12 +75,12 @@ class Client:
         body = self._body(answer)
         # Servers and proxies word this error in many ways, or redirect the client to the https URL.
         if not self.endpoint.use_ssl and b"https" in body.lower() + answer.headers.get("Location", "").encode():
-            raise NeedsTls(f"{self.endpoint.address} speaks https, and was asked by http: use -ssl.")
+            raise NeedsTls(f"{self.endpoint.address} requires HTTPS, but the request used HTTP: use -ssl.")
         version = answer.headers.get("X-DSDB-Version") or answer.headers.get("X-Influxdb-Version")
         if answer.status not in (200, 204) or version is None:
             raise BadAnswer(
-                f"{self.endpoint.url} answers /ping with {answer.status} {answer.reason} and no version: "
-                "it is neither DSDB nor InfluxDB 1.x. Check host and port."
+                f"{self.endpoint.url} responded to /ping with {answer.status} {answer.reason} and no version: it "
+                "is neither DSDB nor InfluxDB 1.x. Check host and port."
             )
         return version
 
@@ -110,8 +110,8 @@ class Client:
         response = self._documents(answer)
         if answer.status == 401:
             response.hint = (
-                'Give a user name and password with "auth", with -username and -password, or in DSDB_USERNAME and '
-                "DSDB_PASSWORD."
+                'Provide a user name and password with "auth", with -username and -password, or in '
+                "DSDB_USERNAME and DSDB_PASSWORD."
             )
         elif answer.status == 503:
             wait_s = answer.headers.get("Retry-After")
@@ -124,7 +124,9 @@ class Client:
         answer = self.open("POST", "/sql", body, {"Content-Type": "application/json"}, None)
         status, document = self._document(answer)
         if not isinstance(document, Mapping):
-            raise BadAnswer(f"{self.endpoint.url} answers /sql with {status}: only newer versions of DSDB know SQL.")
+            raise BadAnswer(
+                f"{self.endpoint.url} responded to /sql with status {status}: only newer versions of DSDB support SQL."
+            )
         columns = [column["name"] for column in document.get("columns", ())]
         messages = [("warning", warning)] if (warning := answer.headers.get("X-DSDB-Warning")) else []
         results = [Result([Series("", {}, columns, document["rows"])], messages)] if columns else []
@@ -160,13 +162,13 @@ class Client:
         try:
             documents = exact_json.decode_documents(text)
             if not documents:
-                raise ValueError("the answer is empty")
+                raise ValueError("the response is empty")
             return merge_documents(documents)
         except (ValueError, AttributeError, TypeError, RecursionError) as error:
             shown = " ".join(text[:_SHOWN_CHARS].split()) or "nothing"
             raise BadAnswer(
-                f"{self.endpoint.url} answered {answer.status} {answer.reason} with something that is not a result: "
-                f"{shown}"
+                f"{self.endpoint.url} returned {answer.status} {answer.reason} with a body that is not a query "
+                f"result: {shown}"
             ) from error
 
     def open(
@@ -257,8 +259,8 @@ class Client:
         except (OSError, http.client.HTTPException, zlib.error) as error:
             self.close()
             raise ConnectionFailed(
-                f"The connection to {self.endpoint.url} broke in the middle of an answer: {_reason(error)}. "
-                "What was asked for may have been done."
+                f"The connection to {self.endpoint.url} was lost while reading the response: {_reason(error)}. "
+                "The request may have been executed."
             ) from error
         except BaseException:
             self.close()
@@ -331,17 +333,17 @@ def _reason(error: Exception) -> str:
         advice = "; enable [http] https-enabled on the server, or omit -ssl to connect unencrypted"
         return f"no TLS connection ({error.reason or error}){advice if error.reason in _NOT_TLS else ''}"
     if isinstance(error, TimeoutError):
-        return "no answer in time"
+        return "timed out"
     if isinstance(error, socket.gaierror | UnicodeError | http.client.InvalidURL):
         return "the host name does not resolve"
     if isinstance(error, ConnectionRefusedError):
         return "connection refused"
     if isinstance(error, http.client.RemoteDisconnected):
-        return "the server closed the connection without an answer; if it expects TLS, add -ssl"
+        return "the server closed the connection without responding; if it expects TLS, add -ssl"
     if isinstance(error, http.client.IncompleteRead):
-        return "the answer ended early"
+        return "the response is truncated"
     if isinstance(error, http.client.HTTPException):
-        return "what answers there does not speak HTTP"
+        return "the server did not send a valid HTTP response"
     if isinstance(error, OSError) and error.strerror:
         return error.strerror[:1].lower() + error.strerror[1:]
     return str(error) or type(error).__name__

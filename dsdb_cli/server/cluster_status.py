@@ -11,8 +11,8 @@ STATUS_PATH = "/cluster/status"
 def refusal(url: str, code: int, document: Any) -> str:
     """Return the error message for a response that does not contain the cluster status."""
     if code == 401:
-        return f"{url} asks for a user: give -username and -password, or DSDB_USERNAME and DSDB_PASSWORD."
+        return f"{url} requires authentication: pass -username and -password, or set DSDB_USERNAME and DSDB_PASSWORD."
     if code == 404:
-        return f"{url} has no {STATUS_PATH}: it is a server, and none of a DSDB cluster."
+        return f"{url} has no {STATUS_PATH} endpoint: the server is not a DSDB node."
     reason = document.get("error") if isinstance(document, Mapping) else None
     return f"{url} answers {STATUS_PATH} with {code}: {reason or 'not the state of a cluster'}."

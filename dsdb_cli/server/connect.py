@@ -41,7 +41,7 @@ def ask(prompt: str, hidden: bool) -> str:
     try:
         return getpass.getpass(prompt) if hidden else input(prompt)
     except (EOFError, KeyboardInterrupt) as error:
-        raise ShellError("No answer was given; nothing has changed.") from error
+        raise ShellError("Input was cancelled; nothing has changed.") from error
 
 
 def connect(
@@ -70,7 +70,7 @@ def connect(
         raise failure
     others = " or ".join(f"port {other.port}" if other.host == reported.host else other.url for other in failures)
     head, newline, tail = failure.message.partition("\n")
-    raise type(failure)(f"{head} (nor does {others} answer){newline}{tail}")
+    raise type(failure)(f"{head} (also tried {others}){newline}{tail}")
 
 
 def _candidates(first: Endpoint, port: int | None) -> Iterator[tuple[Endpoint, bool]]:

@@ -62,13 +62,15 @@ def server_options(parsed: Parsed, environ: Mapping[str, str]) -> ServerOptions:
     try:
         host, port = split_address(host_text)
     except ValueError as error:
-        raise UsageError(f'invalid value "{host_text}" for flag -host: the port is a number from 1 to 65535') from error
+        raise UsageError(
+            f'invalid value "{host_text}" for flag -host: the port must be a number from 1 to 65535'
+        ) from error
     if "port" in parsed.values:
         given = parsed.integer("port")
         if not 1 <= given <= 65535:
-            raise UsageError(f'invalid value "{given}" for flag -port: a port is a number from 1 to 65535')
+            raise UsageError(f'invalid value "{given}" for flag -port: must be a number from 1 to 65535')
         if port is not None and port != given:
-            raise UsageError(f"-host {host_text} and -port {given} name two ports: leave one out")
+            raise UsageError(f"-host {host_text} and -port {given} specify different ports: omit one of them")
         port = given
     username = parsed.text("username") or environ.get("DSDB_USERNAME") or environ.get("INFLUX_USERNAME") or ""
     from_environment = environ.get("DSDB_PASSWORD") or environ.get("INFLUX_PASSWORD") or ""

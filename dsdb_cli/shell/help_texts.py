@@ -4,41 +4,41 @@ from __future__ import annotations
 
 USAGE = """\
 Usage of dsdb:
-  dsdb [flags]                the shell: interactive, or -execute, -import, or statements on standard input
-  dsdb status [flags]         state of the cluster on one screen (dsdb status -help)
-  dsdb top [flags]            what the cluster does now: nodes, queries, writers (dsdb top -help)
-  dsdb doctor                 what this machine needs for its node (dsdb doctor -help)
-  dsdb report FILE            what a question to others needs, in one file (dsdb report -help)
-  dsdb node command [flags]   the nodes of the cluster; moving shards between them (dsdb node -help)
-  dsdb import [flags] SOURCE  copy from a running InfluxDB 1.x, an export or a file (dsdb import -help)
-  dsdb export [flags] TARGET  write points as line protocol, Parquet or CSV (dsdb export -help)
-  dsdb backup [flags] PATH    copy a running cluster to a directory (dsdb backup -help)
-  dsdb restore [flags] PATH   write a backup into a running cluster (dsdb restore -help)
-  dsdb demo [flags]           a cluster on this machine, to try things out (dsdb demo -help)
-  dsdb run|config|version     commands of the daemon (dsdbd), as are the flags -config, -join, -hostname, -pidfile
+  dsdb [flags]                run the shell: interactively, with -execute or -import, or from standard input
+  dsdb status [flags]         show the state of the cluster (dsdb status -help)
+  dsdb top [flags]            show live activity: nodes, queries, writers (dsdb top -help)
+  dsdb doctor                 check this host and its node for problems (dsdb doctor -help)
+  dsdb report FILE            collect diagnostics into an archive for a bug report (dsdb report -help)
+  dsdb node command [flags]   list and manage nodes, and move shards between them (dsdb node -help)
+  dsdb import [flags] SOURCE  import from a running InfluxDB 1.x, an export or a file (dsdb import -help)
+  dsdb export [flags] TARGET  export points as line protocol, Parquet or CSV (dsdb export -help)
+  dsdb backup [flags] PATH    back up a running cluster to a directory (dsdb backup -help)
+  dsdb restore [flags] PATH   restore a backup into a running cluster (dsdb restore -help)
+  dsdb demo [flags]           start a local demo cluster (dsdb demo -help)
+  dsdb run|config|version     passed to the daemon (dsdbd), as are the flags -config, -join, -hostname, -pidfile
 
-Flags of the shell (-flag value, -flag=value or --flag):
-  -host 'host name'           server to connect to; host:port works too (default: this machine's node)
+Shell flags (-flag value, -flag=value or --flag):
+  -host 'host name'           server to connect to, as host or host:port (default: the local node)
   -port 'port'                port to connect to (default: 8088, then 8086)
   -database 'name'            database to use
-  -username 'name'            user name; also from DSDB_USERNAME or INFLUX_USERNAME
-  -password 'password'        password; -password '' asks for it; also from DSDB_PASSWORD or INFLUX_PASSWORD
-  -ssl                        speak https
+  -username 'name'            user name; also read from DSDB_USERNAME or INFLUX_USERNAME
+  -password 'password'        password; -password '' prompts for it; also read from DSDB_PASSWORD or INFLUX_PASSWORD
+  -ssl                        use HTTPS
   -unsafeSsl                  do not verify the server's certificate; prefer SSL_CERT_FILE=ca.pem
-  -execute 'statements'       run statements or commands, one a line, and leave; status 1 after an error
-  -sql 'statement'            the same with one statement in SQL, of any number of lines
-  -format 'column|json|csv'   how results are printed (default column)
+  -execute 'statements'       run statements or commands, one per line, and exit; the exit status is 1 on error
+  -sql 'statement'            run one SQL statement, which may span several lines, and exit
+  -format 'column|json|csv'   output format (default column)
   -precision 'rfc3339|h|m|s|ms|u|ns'
-                              how times are printed, and the unit of times in INSERT and -import (default ns)
+                              format of printed timestamps, and their unit in INSERT and -import (default ns)
   -consistency 'any|one|quorum|all'
-                              owners that must confirm a write of the shell (default any)
-  -pretty                     indent json
-  -import                     load an export: needs -path
+                              write consistency level (default any)
+  -pretty                     indent JSON output
+  -import                     import an export file; requires -path
   -path 'file'                file to import
-  -compressed                 the file is gzip
-  -pps 'number'               points per second the import may send (default 0: as fast as it can)
+  -compressed                 the import file is compressed with gzip
+  -pps 'number'               maximum points per second to import (default 0: unlimited)
   -version                    print the shell's version
-  -h, -help                   print this text
+  -h, -help                   print this help
 
 Examples:
     dsdb -database metrics -execute 'SELECT * FROM cpu LIMIT 5' -format csv
@@ -47,33 +47,33 @@ Examples:
 """
 
 HELP = """\
-Commands of the shell:
-        connect <host:port>   talk to another server
-        auth [user password]  set user name and password; asks for what is missing
-        use <db>[.<rp>]       set the database, and the retention policy, for what follows
-        insert <point>        write one point in line protocol
-        insert into [<db>.]<rp> <point>
-                              write it to another retention policy, which stays set
-        sql <statement>       ask in SQL instead of InfluxQL
-        format <format>       print results as json, csv or column
-        pretty                indent json, or stop doing so
-        precision <unit>      print and insert times as h, m, s, ms, u or ns, or print them as rfc3339
-        consistency <level>   owners that must confirm a write: any, one, quorum or all
-        chunked               ask for answers in pieces, or stop doing so
-        chunk size <number>   rows in a piece; 0 leaves it to the server
-        clear database|rp     forget the database or the retention policy
-        settings              show the settings
-        history               show the lines entered so far
-        exit, quit, ctrl-d    leave
+Shell commands:
+  connect <host:port>   connect to another server
+  auth [user password]  set the user name and password; prompts for missing values
+  use <db>[.<rp>]       set the current database and, optionally, retention policy
+  insert <point>        write one point in line protocol
+  insert into [<db>.]<rp> <point>
+                        write a point to the given retention policy, and make that retention policy current
+  sql <statement>       run a SQL statement instead of InfluxQL
+  format <format>       print results as json, csv or column
+  pretty                toggle indentation of JSON output
+  precision <unit>      print and insert timestamps as h, m, s, ms, u or ns, or print them as rfc3339
+  consistency <level>   set the write consistency level: any, one, quorum or all
+  chunked               toggle chunked responses
+  chunk size <number>   set the number of rows per chunk; 0 uses the server's default
+  clear database|rp     clear the current database or retention policy
+  settings              show the settings
+  history               show the command history
+  exit, quit, ctrl-d    exit the shell
 
-Everything else goes to the server, for example:
-        SHOW DATABASES        SHOW MEASUREMENTS     SHOW TAG KEYS     SHOW FIELD KEYS
-        SHOW SERVERS          CREATE DATABASE <db>  SELECT * FROM <measurement> LIMIT 10
+Any other input is sent to the server, for example:
+  SHOW DATABASES        SHOW MEASUREMENTS     SHOW TAG KEYS     SHOW FIELD KEYS
+  SHOW SERVERS          CREATE DATABASE <db>  SELECT * FROM <measurement> LIMIT 10
 """
 
 CLEAR_HELP = """\
-clear database (or db)            forget the database
-clear retention policy (or rp)    forget the retention policy
+clear database (or db)            clear the current database
+clear retention policy (or rp)    clear the current retention policy
 """
 
 GOPHER = r"""

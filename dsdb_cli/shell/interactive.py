@@ -120,7 +120,7 @@ def _editing_reader(session: Session, history: HistoryFile) -> Callable[[], str]
                 self._loaded_strings.insert(0, entry)
 
         def store_string(self, string: str) -> None:
-            raise AssertionError(f"append_string is to store {string!r}")
+            raise AssertionError(f"{string!r} must be stored through append_string")
 
     cache = NameCache(session)
 

@@ -250,7 +250,9 @@ class Session:
         username, password = command.username, command.password
         if username is None or password is None:
             if self._ask is None:
-                raise ShellError("auth needs a user name and a password here: auth <user> <password>")
+                raise ShellError(
+                    "auth requires a user name and a password in non-interactive mode: auth <user> <password>"
+                )
             username = self._ask("username: ", False) if username is None else username
             password = self._ask("password: ", True) if password is None else password
         self.client.close()
@@ -289,7 +291,7 @@ class Session:
         try:
             host, port = split_address(address)
         except ValueError as error:
-            raise ShellError(f'Cannot read a host and port from "{address}": use connect <host:port>.') from error
+            raise ShellError(f'Cannot parse a host and port from "{address}": use connect <host:port>.') from error
         endpoint = self.client.endpoint
         client, version = connect(
             host or "localhost",
