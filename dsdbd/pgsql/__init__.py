@@ -1,9 +1,9 @@
-"""PostgreSQL's wire protocol, so that its clients can ask DSDB in SQL.
+"""The PostgreSQL wire protocol, which lets PostgreSQL clients query DSDB in SQL.
 
-``listener`` accepts connections: ``link`` has the bytes of each, ``login`` finds out who the client is. A ``session``
-then reads its messages. ``statement_runner`` does by itself what clients send beside questions: transactions, settings,
-cursors; ``questions`` go to the SQL engine (``dsdbd.sql``), and ``row_sender`` sends their rows while they are made.
+``listener`` accepts connections, ``link`` handles the I/O of each connection, and ``login`` authenticates the client. A
+``session`` then reads the client's messages. ``statement_runner`` runs transaction, setting and cursor commands itself
+and passes queries through ``questions`` to the SQL engine (``dsdbd.sql``). ``row_sender`` streams the result rows.
 
-``messages``, ``statements`` and ``values`` know no connection: what is sent, what a text asks for, and how columns of
-Arrow become values of PostgreSQL.
+``messages``, ``statements`` and ``values`` do no I/O: they encode and decode messages, parse commands, and convert
+Arrow columns to PostgreSQL values.
 """

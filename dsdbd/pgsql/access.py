@@ -49,11 +49,11 @@ class Login:
 
     @property
     def is_admin(self) -> bool:
-        """Whether the user is an administrator now."""
+        """Whether the user currently has administrator privileges."""
         return self._auth.is_administrator(self.user)
 
     def may_read(self, database: str) -> bool:
-        """Return whether the user may read a database now."""
+        """Return True if the user is currently allowed to read ``database``."""
         return self._auth.may_read(self.user, database)
 
 

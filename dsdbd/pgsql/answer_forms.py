@@ -1,4 +1,4 @@
-"""The forms in which the rows of a statement are sent: as rows, or as the lines of a file. Pure."""
+"""Encodes result rows as DataRow messages or as the output of COPY. Pure."""
 
 from __future__ import annotations
 
@@ -18,24 +18,24 @@ if TYPE_CHECKING:
     from dsdbd.pgsql.values.copy import CopyFormat
 
 _HEAD_BYTES = 5
-"""Letter and length of a message."""
+"""The size of a message header: the type byte and the length."""
 
 
 class AnswerForm(Protocol):
-    """Messages for the rows of one statement, and what stands around them."""
+    """Encodes the rows of one statement, and the messages that precede and follow them."""
 
     def begin(self) -> bytes:
-        """What comes before the first row."""
+        """Return the messages to send before the first row."""
 
     def rows(self, batch: Any) -> Any:
-        """The bytes of some rows."""
+        """Encode a batch of rows as protocol messages."""
 
     def end(self) -> bytes:
-        """What comes after the last row."""
+        """Return the messages to send after the last row."""
 
 
 def told_columns(schema: Any, formats: Sequence[int]) -> bytes:
-    """The message that describes the rows of a schema."""
+    """Return the RowDescription message for an Arrow schema."""
     types = schema.types
     kinds = [postgres_type(one) for one in types]
     modifiers = [-1 if has_open_scales(schema) else modifier_of(one) for one in types]
@@ -43,9 +43,11 @@ def told_columns(schema: Any, formats: Sequence[int]) -> bytes:
 
 
 class Rows:
-    """One message for each row. ``told``: their schema as the client was told it; ``formats``: as it asks for them.
+    """Encodes each row as a DataRow message.
 
-    Raises PgsqlError if they have other columns, because there are new fields since then.
+    ``told`` is the schema that was described to the client, and ``formats`` holds the format codes that the client
+    requested. The constructor raises PgsqlError if the columns have changed since then, for example because a field was
+    added.
     """
 
     def __init__(self, schema: Any, told: Any, formats: Sequence[int], zone: str) -> None:
@@ -56,31 +58,34 @@ class Rows:
         self._zone = zone
 
     def begin(self) -> bytes:
-        """Nothing: the columns were described before."""
+        """Return no bytes, because the RowDescription message has already been sent."""
         return b""
 
     def rows(self, batch: Any) -> Any:
-        """The bytes of some rows."""
+        """Encode a batch as DataRow messages."""
         return encode_rows(as_told(batch, self._told), self._flags, self._zone)
 
     def end(self) -> bytes:
-        """Nothing."""
+        """Return no bytes, because DataRow messages need no trailer."""
         return b""
 
 
 class BinaryFile:
-    """The rows of a binary COPY."""
+    """Encodes rows as the output of a binary COPY."""
 
     def __init__(self, column_count: int) -> None:
         self._column_count = column_count
         self._header = BINARY_HEADER
 
     def begin(self) -> bytes:
-        """The announcement of the file."""
+        """Return the CopyOutResponse message."""
         return server.copy_begins(self._column_count, is_binary=True)
 
     def rows(self, batch: Any) -> Any:
-        """The bytes of some rows; the header shares the message of the first one, where clients look for both."""
+        """Encode a batch as CopyData messages.
+
+        The file header is sent in the same message as the first row, because clients expect them together.
+        """
         encoded = encode_rows(batch.columns, [True] * self._column_count, "", COPY_DATA)
         if not self._header:
             return encoded
@@ -93,12 +98,12 @@ class BinaryFile:
         return header
 
     def end(self) -> bytes:
-        """The end of the file."""
+        """Return the file trailer and the CopyDone message."""
         return server.copy_data(self._take_header() + BINARY_END) + server.COPY_DONE
 
 
 class TextFile:
-    """The lines of a COPY as text or CSV."""
+    """Encodes rows as the output of a COPY in text or CSV format."""
 
     def __init__(self, names: Sequence[str], form: CopyFormat, zone: str) -> None:
         self._names = names
@@ -106,14 +111,14 @@ class TextFile:
         self._zone = zone
 
     def begin(self) -> bytes:
-        """The announcement of the file, and its first line if that has the names."""
+        """Return the CopyOutResponse message, followed by the header line if the client requested one."""
         begins = server.copy_begins(len(self._names), is_binary=False)
         return begins + (server.copy_data(header_line(self._names, self._form)) if self._form.has_header else b"")
 
     def rows(self, batch: Any) -> Any:
-        """The bytes of some lines."""
+        """Encode a batch as CopyData messages, one per line."""
         return encode_lines(encode_copy(batch.columns, self._names, self._form, self._zone))
 
     def end(self) -> bytes:
-        """The end of the file."""
+        """Return the CopyDone message."""
         return server.COPY_DONE

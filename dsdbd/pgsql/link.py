@@ -1,4 +1,4 @@
-"""The bytes between a client and this node, on one TCP connection with or without TLS."""
+"""Buffered I/O on the TCP connection of one client, with or without TLS."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("pgsql")
 _SEND_BYTES = 1 << 16
-"""Answers of less are sent together."""
+"""Output is buffered until it reaches this size or is flushed explicitly."""
 _MAX_BUSY_S = 0.005
 """A session with pipelined statements yields to the event loop after this time."""
 _CLOSE_TIMEOUT_S = 10.0
@@ -28,13 +28,13 @@ _CLOSE_TIMEOUT_S = 10.0
 
 
 class ClientGone(ConnectionError):
-    """The client has closed the connection, or takes nothing any more."""
+    """The client has closed the connection or has stopped reading."""
 
 
 class ClientLink(asyncio.Protocol):
-    """Gives the messages of a client one after the other, and sends answers at the speed of the client.
+    """Reads a client's messages in order, and sends responses with backpressure.
 
-    ``serve`` runs as a task as long as the connection is open.
+    The ``serve`` callback runs as a task for as long as the connection is open.
     """
 
     def __init__(self, serve: Callable[[ClientLink], Coroutine[Any, Any, None]]) -> None:
@@ -55,24 +55,24 @@ class ClientLink(asyncio.Protocol):
     # --- called by the event loop
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Begin to serve the client."""
+        """Start the task that serves the client."""
         self._transport = cast("asyncio.Transport", transport)
         self.address = (transport.get_extra_info("peername") or ("",))[0]
         connection = transport.get_extra_info("socket")
         with contextlib.suppress(OSError):
-            # Sessions are silent for hours, and a machine that has vanished must not keep its place.
+            # Sessions can be idle for hours. Keepalive frees the connection slot of a host that has gone down.
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         self._task = asyncio.get_running_loop().create_task(self._serve(self), name="pgsql")
 
     def data_received(self, data: bytes) -> None:
-        """Take what has arrived; more than one message waits at the client."""
+        """Buffer incoming data, and pause reading once the buffer exceeds the maximum message size."""
         self._reader.feed(data)
         self._arrived.set()
         if len(self._reader) > self._reader.max_bytes and self._transport is not None:
             self._transport.pause_reading()
 
     def connection_lost(self, _: Exception | None) -> None:
-        """End what runs for the client."""
+        """Cancel the task that serves the client."""
         self._transport = None
         self._arrived.set()
         self._writable.set()
@@ -80,23 +80,23 @@ class ClientLink(asyncio.Protocol):
             self._task.cancel()
 
     def pause_writing(self) -> None:
-        """The client reads more slowly than it gets."""
+        """Make ``flush`` wait, because the transport's write buffer is full."""
         self._writable.clear()
 
     def resume_writing(self) -> None:
-        """It has taken enough."""
+        """Let ``flush`` continue, because the transport's write buffer has drained."""
         self._writable.set()
 
     # --- called by the session
 
     async def startup_message(self) -> bytes:
-        """The first message of the connection, or after the start of TLS. Raises ClientGone, ProtocolViolation."""
+        """Return the first message after connecting or starting TLS. Raises ClientGone or ProtocolViolation."""
         while (message := self._reader.take_startup()) is None:
             await self._wait()
         return message
 
     async def message(self) -> tuple[bytes, bytes]:
-        """The next message: its letter and its content. Raises ClientGone, ProtocolViolation."""
+        """Return the type byte and the payload of the next message. Raises ClientGone or ProtocolViolation."""
         while (message := self._reader.take()) is None:
             await self._wait()
         return message
@@ -110,13 +110,13 @@ class ClientLink(asyncio.Protocol):
         self._resumed_s = time.monotonic()
 
     def trust(self) -> None:
-        """Take longer messages: the client has logged in."""
+        """Raise the message size limit after the client has authenticated."""
         self._reader.trust()
 
     async def start_tls(self, context: ssl.SSLContext) -> None:
-        """Speak TLS from now on. Raises OSError, ProtocolViolation."""
+        """Upgrade the connection to TLS. Raises OSError or ProtocolViolation."""
         if len(self._reader):
-            # Somebody on the way could have put it there, to be read as if it had come encrypted.
+            # A man in the middle could have injected these bytes so that they are treated as encrypted input.
             raise ProtocolViolation("bytes that came before the encryption has begun")
         assert self._transport is not None, "the client asks"
         loop = asyncio.get_running_loop()
@@ -128,7 +128,7 @@ class ClientLink(asyncio.Protocol):
         self._transport, self.is_encrypted = transport, True
 
     def send(self, data: bytes) -> None:
-        """Send an answer, at the latest with the next ``flush``."""
+        """Buffer ``data`` until the next ``flush``."""
         self._unsent.append(data)
         self._unsent_bytes += len(data)
 
@@ -141,7 +141,7 @@ class ClientLink(asyncio.Protocol):
             self._resumed_s = time.monotonic()
 
     async def flush(self) -> None:
-        """Send everything, and wait until the client has taken most of it. Raises ClientGone."""
+        """Send the buffered output, and wait until the client has read most of it. Raises ClientGone."""
         if self._transport is None:
             raise ClientGone
         self._transport.writelines(self._unsent)
@@ -158,13 +158,13 @@ class ClientLink(asyncio.Protocol):
             raise ClientGone from None
 
     async def stop(self) -> None:
-        """End the session, which may send a last message."""
+        """Cancel the session's task and wait for it to finish. The task may send a final message."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait([self._task])
 
     def close(self) -> None:
-        """Close the connection after what is being sent."""
+        """Close the connection after sending the pending output."""
         if self._transport is not None:
             self._transport.writelines(self._unsent)
             if self._transport.get_write_buffer_size():
@@ -173,6 +173,6 @@ class ClientLink(asyncio.Protocol):
             self._transport.close()
 
     def abort(self) -> None:
-        """Close the connection at once."""
+        """Close the connection immediately, discarding pending output."""
         if self._transport is not None:
             self._transport.abort()

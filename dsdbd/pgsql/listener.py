@@ -1,4 +1,4 @@
-"""The address at which clients of PostgreSQL connect, and their connections until the login."""
+"""Accepts connections from PostgreSQL clients and handles them until they have authenticated."""
 
 from __future__ import annotations
 
@@ -40,13 +40,16 @@ if TYPE_CHECKING:
 log = structlog.get_logger("pgsql")
 _COUNTERS = ("authFail", "bytesTx", "connsActive", "connsHandled", "errors", "rowsTx", "statements")
 _PART_OF_FILES = 4
-"""The storage and the API need open files, too."""
+"""Sessions may use only a quarter of the open file limit, because storage and the HTTP API also need files."""
 _MAX_ENCRYPTION_REQUESTS = 4
-"""A client asks once for each kind of encryption that it knows."""
+"""A client sends one request for each encryption method that it supports."""
 
 
 class PgsqlListener:
-    """One per node. ``tls``: the certificate of the API as it is now, None where the API has none."""
+    """The PostgreSQL listener of a node.
+
+    ``tls`` returns the current TLS context of the HTTP API, or None if the API does not use TLS.
+    """
 
     def __init__(
         self,
@@ -64,9 +67,9 @@ class PgsqlListener:
         self._servers: list[asyncio.Server] = []
         self._links: set[ClientLink] = set()
         self._unknown = IdleConnections(MAX_SQL_CONNECTIONS)
-        """Connections without a login."""
+        """The connections that have not authenticated yet."""
         self._sessions: dict[int, tuple[int, Session]] = {}
-        """By the number that the client has, with its key: both are secret."""
+        """The secret key and the session for each process ID. Only the session's client knows the ID and the key."""
         self._max_sessions = min(MAX_SQL_CONNECTIONS, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // _PART_OF_FILES)
         self._row_memory = RowMemory(min(MAX_SQL_ROWS_HELD, node.memory.limit_bytes(Share.QUERIES, 0.5)))
         node.memory.track(Share.QUERIES, lambda: self._row_memory.total_bytes)
@@ -74,10 +77,10 @@ class PgsqlListener:
         self._counters = dict.fromkeys(_COUNTERS, 0)
         node.statistics.register("pgsql", self._counters)
 
-    # --- the address
+    # --- listening
 
     async def start(self) -> None:
-        """Accept connections. An address that cannot be had is a warning: the node works without it."""
+        """Start accepting connections. If the address cannot be bound, log a warning and run without it."""
         wanted = pgsql_address(self._node.config)
         if wanted is None:
             return
@@ -101,16 +104,16 @@ class PgsqlListener:
             log.info("listening", address=text, services="pgsql")
 
     async def stop(self) -> None:
-        """Close the address and every connection."""
+        """Stop listening and close every connection."""
         self._is_stopping = True
         for one in self._servers:
             one.close()
         await asyncio.gather(*(link.stop() for link in list(self._links)))
 
-    # --- a connection
+    # --- connections
 
     async def _serve(self, link: ClientLink) -> None:
-        """Everything between a client and this node."""
+        """Serve one connection from the startup message until it closes."""
         self._links.add(link)
         self._unknown.add(link.address, link, link.abort)
         self._counters["connsHandled"] += 1
@@ -124,7 +127,7 @@ class PgsqlListener:
         except DSDBError as error:
             link.send(server.error(pgsql_error(error), "FATAL"))
         except (OSError, TimeoutError):
-            pass  # it has gone, or never said who it is
+            pass  # the client disconnected or did not authenticate in time
         except Exception:
             log.exception("internal error in a connection")
         finally:
@@ -139,9 +142,9 @@ class PgsqlListener:
             link.close()
 
     async def _begin(self, link: ClientLink, ending: contextlib.ExitStack) -> Session | None:
-        """The session of a client that has logged in; None for one that wanted something else.
+        """Authenticate the client and return its session, or None if the client did not request a session.
 
-        ``ending`` forgets it. Raises DSDBError, OSError.
+        A callback that unregisters the session is added to ``ending``. Raises DSDBError or OSError.
         """
         startup = await self._startup(link)
         if startup is None:
@@ -173,7 +176,10 @@ class PgsqlListener:
         return await self._welcome(link, startup, login, ending)
 
     async def _startup(self, link: ClientLink) -> client.Startup | None:
-        """The begin of a session, after that of the encryption; None for one that ended another one's statement."""
+        """Negotiate encryption and return the startup message.
+
+        Return None for a cancel request or after too many encryption requests.
+        """
         for _ in range(_MAX_ENCRYPTION_REQUESTS):
             match client.parse_startup(await link.startup_message()):
                 case client.Startup() as startup:
@@ -192,7 +198,7 @@ class PgsqlListener:
     async def _welcome(
         self, link: ClientLink, startup: client.Startup, login: Login, ending: contextlib.ExitStack
     ) -> Session:
-        """Tell the client all that it has to know before its first statement."""
+        """Create the session, and send AuthenticationOk, the settings, the cancel key and ReadyForQuery."""
         name = startup.parameters.get("user", "")
         dialect = self._node.config.sql.pgsql_dialect
         settings = SessionSettings(startup.parameters, name, is_admin=login.is_admin, dialect=dialect)
@@ -219,7 +225,7 @@ class PgsqlListener:
     # --- cancellation
 
     def _register(self, session: Session) -> tuple[int, int]:
-        """A number and a key with which the client can end its statements; together nobody can guess them."""
+        """Register a session, and return the random process ID and secret key for cancelling its statements."""
         while True:
             process, key = secrets.randbits(31), secrets.randbits(32)
             if process and process not in self._sessions:

@@ -1,4 +1,4 @@
-"""Decides who a client of PostgreSQL is, and which database it gets."""
+"""Authenticates a PostgreSQL client and checks the database that it requests."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from dsdbd.pgsql.link import ClientLink
 
 _WITHOUT_MEASUREMENTS = "postgres"
-"""The database that clients open to list the others."""
+"""The database that clients connect to in order to list the available databases."""
 _MAX_NAMED = 10
 
 
@@ -32,9 +32,10 @@ async def log_in(
     *,
     needs_tls: bool,
 ) -> Login:
-    """Find out who the client is. ``needs_tls``: whether the API takes nothing unencrypted from other machines.
+    """Authenticate the client and check its access to the requested database.
 
-    Raises PgsqlError, ClientGone and Overloaded.
+    If ``needs_tls`` is true, unencrypted connections are accepted only from localhost. Raises PgsqlError, ClientGone or
+    Overloaded.
     """
     if needs_tls and not link.is_encrypted and not is_loopback_ip(link.address):
         raise PgsqlError(
@@ -62,7 +63,7 @@ async def _user(link: ClientLink, name: str, auth: Authorizer, state: Callable[[
     """Request the password, and return the account against which it was verified."""
     if not auth.has_admin:
         raise PgsqlError(SqlState.NOT_AUTHORIZED, "create admin user first or disable authentication")
-    # Passwords are stored as scrypt hashes, with which none of the protocol's other methods can be answered.
+    # Passwords are stored as scrypt hashes, which work only with the protocol's cleartext password method.
     link.send(server.PASSWORD_REQUEST)
     await link.flush()
     letter, content = await link.message()

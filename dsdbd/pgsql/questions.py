@@ -1,4 +1,4 @@
-"""Gives the questions of PostgreSQL's clients to the SQL engine."""
+"""Passes queries from PostgreSQL clients to the SQL engine."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class Questions:
-    """The engine, when the node knows what was committed before a question came."""
+    """Runs queries on the SQL engine, and lets callers first wait until the node's metadata is up to date."""
 
     def __init__(self, node: LocalNode, engine: SqlEngine, catch_up: MetadataCatchUp) -> None:
         self._node = node
@@ -34,5 +34,5 @@ class Questions:
         return await self._engine.run(text, session, parameters)
 
     async def describe(self, text: str, session: SqlSession) -> Description:
-        """What a statement takes and gives. Raises DSDBError."""
+        """Return the parameter types and result columns of a statement. Raises DSDBError."""
         return await self._engine.describe(text, session)

@@ -1,4 +1,4 @@
-"""Sends the rows of a statement while they are made, at the speed of the client."""
+"""Streams the rows of a statement to the client as they are produced, with backpressure."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ if TYPE_CHECKING:
     from dsdbd.pgsql.statement_runner import Portal
 
 _SLICE_BYTES = 1 << 20
-"""Values that are encoded in one go, and then sent before the next."""
+"""The approximate amount of data that is encoded and sent at a time."""
 _MAX_INLINE_BYTES = 1 << 16
 """Larger batches are encoded in a thread even if they have few values, because one value can be a long array."""
 
 
 async def send_rows(link: ClientLink, portal: Portal, most: int | None, zone: str) -> int:
-    """Send at most so many rows of a statement, and say how it ended; returns their number.
+    """Send up to ``most`` rows, then CommandComplete or PortalSuspended, and return the row count.
 
-    Raises ClientGone and what a read raises.
+    Raises ClientGone, or any error that occurs while the rows are read.
     """
     outcome = portal.outcome
     assert outcome is not None, "the statement runs"
@@ -35,7 +35,7 @@ async def send_rows(link: ClientLink, portal: Portal, most: int | None, zone: st
     form = _form(portal, outcome.rows, zone)
     link.send(form.begin())
     if outcome.copy is not None:
-        most = None  # a file is whole
+        most = None  # COPY ignores the row limit
     sent = 0
     while (left := _least(outcome.left, None if most is None else most - sent)) != 0:
         batch = await outcome.rows.next(left)

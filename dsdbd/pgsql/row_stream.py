@@ -1,4 +1,4 @@
-"""The rows of an answer, of which a client may take some now and the others later."""
+"""Result rows that a client can fetch incrementally, and the memory limit for unread rows."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""What follows the login of a client: its statements, one after the other, in either form of the protocol.
+"""Handles the messages of an authenticated client in the simple and extended query protocols.
 
-In the simple form a message has statements as text, and the client gets everything. In the extended form a statement is
-prepared, bound to its parameters, described and executed by messages of their own; after an error the client's messages
-are passed over until it synchronizes.
+In the simple protocol, one message contains the SQL text, and the client receives the complete results. In the extended
+protocol, separate messages prepare, bind, describe and execute a statement. After an error in the extended protocol,
+messages are discarded until the client sends Sync.
 """
 
 from __future__ import annotations
@@ -48,11 +48,11 @@ _LARGE_CHARS = 64 << 10
 _LARGE_PARSER = ThreadPoolExecutor(1, thread_name_prefix="dsdb-pgsql")
 """Larger input can take seconds to parse, so it must not occupy the threads that the rest of the node shares."""
 _UNKNOWN = (0, 705)
-"""Types of parameters that the client leaves to the server."""
+"""The type OIDs with which a client asks the server to infer a parameter's type."""
 
 
 class Prepared(msgspec.Struct):
-    """A prepared statement. ``types``: of its parameters, as far as the client names them."""
+    """A prepared statement. ``types`` holds the parameter type OIDs that the client specified."""
 
     command: Command | None
     types: Sequence[int]
@@ -66,7 +66,7 @@ class Prepared(msgspec.Struct):
 
 
 class Session:
-    """The statements of one client."""
+    """Processes the protocol messages of one authenticated client."""
 
     def __init__(self, link: ClientLink, runner: StatementRunner, counters: dict[str, int]) -> None:
         self._link = link
@@ -78,9 +78,9 @@ class Session:
         runner.forget_statements = self._forget
         runner.add_statement = self._add_statement
         self._skips = False
-        """Whether messages are passed over until the client synchronizes."""
+        """Whether messages are being discarded until the next Sync."""
         self._limit: asyncio.Timeout | None = None
-        """Of the statement that runs."""
+        """The timeout of the running statement, which is also used to cancel it."""
         self._is_cancelled = False
         self._handlers: dict[bytes, Callable[[bytes], Coroutine[Any, Any, None]]] = {
             b"Q": self._simple_query,
@@ -95,21 +95,21 @@ class Session:
         }
 
     def cancel(self) -> None:
-        """End the statement that runs, if one does."""
+        """Cancel the running statement, if there is one."""
         if self._limit is not None:
             self._is_cancelled = True
-            with contextlib.suppress(RuntimeError):  # it ends by itself at this moment
+            with contextlib.suppress(RuntimeError):  # the timeout is already expiring
                 self._limit.reschedule(asyncio.get_running_loop().time())
 
     async def run(self) -> None:
-        """Answer messages until the client leaves. Raises ClientGone and ProtocolViolation."""
+        """Process messages until the client disconnects. Raises ClientGone or ProtocolViolation."""
         try:
             while True:
                 letter, content = await self._link.message()
                 if letter == b"X":
                     return
                 if letter in b"dcf" or (self._skips and letter != b"S"):
-                    continue  # also the rest of a COPY that was refused
+                    continue  # also discards the remaining data of a rejected COPY FROM
                 handler = self._handlers.get(letter)
                 if handler is None:
                     raise ProtocolViolation(f"invalid frontend message type {letter[0]}")
@@ -120,7 +120,7 @@ class Session:
 
     @contextlib.contextmanager
     def _reporting(self) -> Iterator[None]:
-        """Tell the client of errors inside."""
+        """Report errors raised in the block to the client, except those that close the connection."""
         try:
             yield
         except (ProtocolViolation, LoginExpired):
@@ -140,7 +140,7 @@ class Session:
 
     @contextlib.asynccontextmanager
     async def _limited(self) -> Any:
-        """Within the block a statement runs, which the client or ``statement_timeout`` may end."""
+        """Run the block as a statement that a cancel request or ``statement_timeout`` can interrupt."""
         self._counters["statements"] += 1
         self._is_cancelled = False
         try:
@@ -152,7 +152,7 @@ class Session:
         finally:
             self._limit = None
 
-    # --- the simple form
+    # --- simple query protocol
 
     async def _simple_query(self, content: bytes) -> None:
         with self._reporting():
@@ -166,7 +166,7 @@ class Session:
         await self._be_ready()
 
     async def _run_whole(self, command: Command) -> None:
-        """Run a statement, and send all that it gives."""
+        """Run a statement and send its complete result."""
         portal = await self._portal_of(command)
         async with self._limited():
             outcome = await self._runner.start(portal)
@@ -201,11 +201,11 @@ class Session:
         return Portal(prepared.command, parameters, declared=prepared.declared)
 
     async def _send(self, portal: Portal, most: int | None) -> None:
-        """Send the rows of a statement that runs, at most so many, and say how it ended."""
+        """Send up to ``most`` rows of a started statement, then CommandComplete or PortalSuspended."""
         assert portal.outcome is not None, "it runs"
         self._counters["rowsTx"] += await send_rows(self._link, portal, most, self._runner.settings.time_zone)
 
-    # --- the extended form
+    # --- extended query protocol
 
     async def _extended(self, step: Coroutine[Any, Any, None]) -> None:
         with self._reporting():
@@ -213,7 +213,7 @@ class Session:
             await step
             self._skips = False
         if self._skips:
-            # The client may wait for the error before it synchronizes.
+            # The client may wait for the error before it sends Sync.
             await self._link.flush()
 
     async def _parse(self, content: bytes) -> None:
@@ -258,9 +258,9 @@ class Session:
         return await _without_blocking(lambda: list(values), sum(4 + len(value or b"") for value in encoded))
 
     async def _parameter_types(self, prepared: Prepared, count: int | None = None) -> list[int]:
-        """The type of each parameter: that of the client, or what the statement expects there.
+        """Return the type OID of each parameter, as declared by the client or inferred from the statement.
 
-        Raises PgsqlError for another number than ``count``.
+        Raises PgsqlError if ``count`` is given and differs from the number of parameters.
         """
         types = list(prepared.types)
         question = _question_of(prepared.command)
@@ -349,7 +349,7 @@ class Session:
         await self._link.flush()
 
     def _forget(self, name: str | None) -> None:
-        """Forget a prepared statement, or all of them. Raises PgsqlError for one that does not exist."""
+        """Deallocate a prepared statement, or all if ``name`` is None. Raises PgsqlError for an unknown name."""
         if name is not None:
             self._prepared.get(name)
         for one in self._prepared.names() if name is None else [name]:
@@ -365,14 +365,14 @@ async def _parsed(text: str) -> list[Command]:
 
 
 async def _without_blocking(work: Callable[[], _Result], size: int) -> _Result:
-    """Parse client input of some size, in a thread unless it is small."""
+    """Run the parsing function ``work``, in a thread unless the input ``size`` is small."""
     if size <= _INLINE_CHARS:
         return work()
     return await asyncio.get_running_loop().run_in_executor(_LARGE_PARSER if size > _LARGE_CHARS else None, work)
 
 
 def _question_of(command: Command | None) -> Question | None:
-    """The question that a statement asks, or that belongs to it."""
+    """Return the query that a command consists of or contains, or None if it has no query."""
     match command:
         case commands.Question():
             return command

@@ -115,7 +115,7 @@ class SessionSettings:
 
     @property
     def time_zone(self) -> str:
-        """The time zone in which timestamps are written."""
+        """The time zone in which timestamps are formatted."""
         return self.get("TimeZone") or "UTC"
 
     @property
@@ -144,7 +144,7 @@ class SessionSettings:
             self._store(name, self._initial_value(name), is_local=False)
 
     def _initial_value(self, name: str) -> str:
-        """As in PostgreSQL, a custom setting is an empty string after a reset or rollback."""
+        """Return the value of a setting at session start. As in PostgreSQL, custom settings default to ""."""
         return self._initial.get(name, SETTINGS.get(name, ""))
 
     def _size_chars(self, without: str) -> int:

@@ -1,4 +1,4 @@
-"""What a session keeps under names: prepared statements, and those with their parameters. Pure."""
+"""Stores the prepared statements or portals of a session by name, within a memory limit. Pure."""
 
 from __future__ import annotations
 
@@ -9,13 +9,14 @@ from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
 
 _Item = TypeVar("_Item")
 _ITEM_BYTES = 1_000
-"""About what an item takes beside its texts."""
+"""The approximate memory overhead of an item, excluding its strings."""
 
 
 class Shelf(Generic[_Item]):
-    """Items by name, of a limited size together. The one without a name may be replaced.
+    """A collection of named items with a limit on their total size. Only the unnamed item can be replaced.
 
-    ``what``: their name in errors; ``unknown`` and ``exists``: the states of these.
+    ``what`` is the term for an item in error messages. ``unknown`` and ``exists`` are the SQLSTATE codes for a missing
+    name and a duplicate name.
     """
 
     def __init__(self, what: str, unknown: SqlState, exists: SqlState) -> None:
@@ -26,18 +27,18 @@ class Shelf(Generic[_Item]):
         self._size_bytes = 0
 
     def names(self) -> list[str]:
-        """The names of all items."""
+        """Return the names of all items."""
         return list(self._items)
 
     def get(self, name: str) -> _Item:
-        """Raises PgsqlError if there is none of that name."""
+        """Return the item called ``name``. Raises PgsqlError if it does not exist."""
         found = self._items.get(name)
         if found is None:
             raise PgsqlError(self._unknown, f'{self._what} "{name}" does not exist')
         return found[0]
 
     def put(self, name: str, item: _Item, size_bytes: int) -> None:
-        """Keep an item. Raises PgsqlError where the name is taken, or too much is kept."""
+        """Store an item. Raises PgsqlError if the name is in use or the size limit would be exceeded."""
         if name in self._items:
             if name:
                 raise PgsqlError(self._exists, f'{self._what} "{name}" already exists')
@@ -52,7 +53,7 @@ class Shelf(Generic[_Item]):
         self._size_bytes += size_bytes
 
     def pop(self, name: str) -> _Item | None:
-        """Forget an item, and return it; None if there is none of that name."""
+        """Remove and return the item called ``name``, or return None if it does not exist."""
         item, size_bytes = self._items.pop(name, (None, 0))
         self._size_bytes -= size_bytes
         return item

@@ -1,4 +1,4 @@
-"""Errors as PostgreSQL names them: five letters by which clients decide, a hint, and a place in the statement. Pure."""
+"""Converts errors to PostgreSQL errors with a SQLSTATE code, a hint and a position. Pure."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ READ_ONLY_HINT = (
 
 
 class SqlState(StrEnum):
-    """Those that DSDB sends."""
+    """The SQLSTATE codes that DSDB sends."""
 
     WARNING = "01000"
     CONNECTION_FAILURE = "08006"
@@ -76,10 +76,10 @@ class SqlState(StrEnum):
 
 
 class PgsqlError(RequestError):
-    """An error as a client gets it.
+    """An error with the fields of a PostgreSQL ErrorResponse.
 
-    ``position``: the character of the text that it is about, from 1; 0 for none. ``routine``: the function of
-    PostgreSQL by which some clients know it.
+    ``position`` is the 1-based character position of the error in the query string, or 0 if there is none. ``routine``
+    is the name of the PostgreSQL source function by which some clients recognize the error.
     """
 
     def __init__(self, state: SqlState, message: str, hint: str = "", position: int = 0, routine: str = "") -> None:
@@ -109,7 +109,7 @@ _KINDS = {
     "INTERRUPT": SqlState.CANCELLED,
     "INTERNAL": SqlState.INTERNAL,
 }
-"""By DuckDB's word for an error."""
+"""The SQLSTATE for each DuckDB error type."""
 _TEXTS = (
     (r"Function with name .* does not exist|No function matches", SqlState.UNKNOWN_FUNCTION),
     (r"Schema with name .* does not exist", SqlState.UNKNOWN_SCHEMA),
@@ -121,7 +121,7 @@ _TEXTS = (
     (r"out of range", SqlState.OUT_OF_RANGE),
     (r"Cannot (compare|mix|combine) ", SqlState.WRONG_TYPES),
 )
-"""The same words stand for many errors, which clients tell apart."""
+"""Message patterns for errors that share a DuckDB error type but have different SQLSTATE codes."""
 _MAX_SEARCHED_CHARS = 2_000
 """Messages quote the statement, and these patterns take quadratic time."""
 _CLASSES: tuple[tuple[type[DSDBError], SqlState], ...] = (
@@ -137,7 +137,7 @@ _CLASSES: tuple[tuple[type[DSDBError], SqlState], ...] = (
 
 
 def pgsql_error(error: DSDBError, offset: int = 0) -> PgsqlError:
-    """An error for the client; ``offset``: characters in front of the statement, in the text that the client sent."""
+    """Convert an error to a PgsqlError. ``offset`` is the start of the statement in the client's query string."""
     if isinstance(error, PgsqlError):
         return error
     if isinstance(error, SqlError):

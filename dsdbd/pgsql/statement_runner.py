@@ -1,4 +1,4 @@
-"""Runs the statements of one session: questions by the SQL engine, all others here."""
+"""Runs the statements of one session. Queries go to the SQL engine; other commands are handled here."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ if TYPE_CHECKING:
     from dsdbd.sql.answer import Description
 
 IDLE, OPEN, FAILED = b"I", b"T", b"E"
-"""Whether a transaction is open, as clients are told it."""
+"""The transaction status indicators of the ReadyForQuery message."""
 _COUNTED = frozenset(("SELECT", "FETCH", "MOVE", "COPY"))
 
 
 class Outcome(msgspec.Struct):
-    """What a statement has done, and the rows that it gives. ``left``: how many of them may be taken; None for all."""
+    """The command tag and result rows of a statement. ``left`` limits the rows still to send, unless None."""
 
     tag: str
     rows: RowStream | None = None
@@ -43,20 +43,21 @@ class Outcome(msgspec.Struct):
     copy: CopyFormat | None = None
 
     def completed(self, count: int) -> str:
-        """What the client is told at the end, after ``count`` rows."""
+        """Return the tag for CommandComplete after ``count`` rows have been sent."""
         return f"{self.tag} {count}" if self.tag in _COUNTED else self.tag
 
 
 class Told(msgspec.Struct):
-    """The schema of a statement's rows as the client was told it; None if it was not."""
+    """The result schema that was described to the client, or None if it has not been described."""
 
     schema: Any = None
 
 
 class Portal(msgspec.Struct):
-    """A statement with its parameters. ``formats``: of the columns, as the client asks for them.
+    """A statement with bound parameters.
 
-    ``command``: None for an empty text. ``told``: the same for all portals of a prepared statement.
+    ``command`` is None for an empty query string. ``formats`` holds the column format codes that the client requested.
+    ``told`` is shared by all portals of a prepared statement.
     """
 
     command: Command | None
@@ -65,7 +66,7 @@ class Portal(msgspec.Struct):
     told: Told = msgspec.field(default_factory=Told)
     outcome: Outcome | None = None
     is_held: bool = False
-    """Whether it outlives its transaction."""
+    """Whether the portal outlives its transaction (WITH HOLD)."""
     settings: Mapping[str, Any] | None = None
     """The session's settings when the portal was created. Its query runs later, but must not see later changes."""
     declared: tuple[str, ...] = ()
@@ -97,7 +98,7 @@ class StatementRunner:
         """Whether the current message has several statements, which form a transaction block without BEGIN."""
         self.portals: Shelf[Portal] = Shelf("portal", SqlState.UNKNOWN_CURSOR, SqlState.EXISTING_CURSOR)
         self.forget_statements: Callable[[str | None], None] = lambda _: None
-        """Forgets the prepared statement of a name, or all."""
+        """Deallocates the named prepared statement, or all prepared statements if called with None."""
         self.add_statement: Callable[[commands.Prepare], Awaitable[None]] | None = None
         """Checks and stores the statement of a PREPARE command."""
 
@@ -204,7 +205,10 @@ class StatementRunner:
                 return Outcome(await self._change_session(command))
 
     async def _give_place_back(self) -> None:
-        """End what runs before the next question: with a place in the engine nobody may wait for another one."""
+        """Buffer the remaining rows of this session's running statements, which frees their engine slots.
+
+        A session must not hold one slot while it waits for another, because that could deadlock.
+        """
         for rows in self.running_rows():
             await rows.keep_rest()
 
@@ -323,7 +327,7 @@ class StatementRunner:
         raise AssertionError(command)
 
     def _shown(self, name: str) -> list[tuple[str, ...]] | None:
-        """The rows of SHOW; None if there is no such setting."""
+        """Return the rows for SHOW, or None if the setting does not exist."""
         if name == "all":
             return [(*setting, "") for setting in self.settings.all()]
         value = self.settings.get(name)
@@ -352,12 +356,12 @@ class StatementRunner:
             await self.close_portal(name)
 
     def running_rows(self) -> list[RowStream]:
-        """The rows of statements that still run."""
+        """Return the row streams of the statements that are still running."""
         outcomes = (self.portals.get(name).outcome for name in self.portals.names())
         return [one.rows for one in outcomes if one is not None and one.rows is not None and one.rows.runs]
 
     async def close_portal(self, name: str) -> None:
-        """End a statement, and forget its parameters."""
+        """Remove a portal and stop its statement."""
         portal = self.portals.pop(name)
         if portal is None or isinstance(portal.command, commands.FetchRows):
             return  # the rows of FETCH belong to its cursor
@@ -365,7 +369,7 @@ class StatementRunner:
             await portal.outcome.rows.close()
 
     async def close_portals(self, *, all_of_them: bool = False) -> None:
-        """End the statements of a transaction, or also those that outlive it."""
+        """Close the portals of the transaction. With ``all_of_them``, also close WITH HOLD cursors."""
         for name in self.portals.names():
             if all_of_them or not self.portals.get(name).is_held:
                 await self.close_portal(name)

@@ -1,4 +1,4 @@
-"""What a client says of its SQL statements, and what it gets."""
+"""The session, result and error types of the SQL engine's interface."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ Dialect: TypeAlias = Literal["duckdb", "postgresql"]
 
 
 class SqlError(RequestError):
-    """A statement that DuckDB refuses, or that fails while it runs.
+    """An error from a statement that DuckDB rejects or that fails while it runs.
 
-    ``kind``: DuckDB's word for it, such as ``Parser``, ``Binder``, ``Catalog`` or ``Conversion``; or ``Crash``,
-    ``Too Large`` or ``Too Deep``. ``position``: the character that the error refers to, from 1; 0 if it is unknown.
+    ``kind`` is DuckDB's error type, such as ``Parser``, ``Binder``, ``Catalog`` or ``Conversion``, or one of ``Crash``,
+    ``Too Large`` and ``Too Deep``. ``position`` is the 1-based character position of the error, or 0 if it is unknown.
     """
 
     code = "sql_error"
@@ -38,15 +38,16 @@ def memory_limit_error(share_bytes: int) -> SqlError:
 
 
 class SqlSession(msgspec.Struct, frozen=True, kw_only=True):
-    """A client as far as its statements depend on it.
+    """The client state that affects how a SQL statement runs.
 
-    ``database``: whose measurements are tables without a further name; empty for none. ``time_zone``: for texts without
-    an offset, and for days. ``may_read``: whether the user may read a database. ``shards``: the only ones that
-    measurements are read from; none for all. So several clients share a big table without a row twice.
+    ``may_read`` returns whether the user may read a database. ``database`` is the database in which unqualified table
+    names are resolved, or empty if there is none. ``time_zone`` applies to timestamp strings without an offset and to
+    day boundaries.
 
-    ``search_path``: the schemas in which a table name without a schema is looked up, in order; empty for the default
-    retention policy. ``dialect``: how the statement is interpreted. ``settings``: the PostgreSQL settings of the
-    session that differ from their defaults.
+    ``shards`` restricts scans to the given shards, so that several clients can read disjoint parts of a large table; if
+    it is empty, all shards are read. ``search_path`` lists the schemas in which unqualified table names are looked up;
+    if it is empty, the default retention policy is used. ``dialect`` selects how the statement is interpreted.
+    ``settings`` holds the PostgreSQL settings that differ from their defaults.
     """
 
     may_read: Callable[[str], bool]
@@ -68,9 +69,9 @@ class SqlSession(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Description(msgspec.Struct, frozen=True):
-    """A statement before it runs.
+    """The parameter types and result columns of a statement, determined without running it.
 
-    ``parameters``: the Arrow types of ``$1``, ``$2`` and so on. ``schema``: the Arrow schema of its rows.
+    ``parameters`` holds the Arrow types of ``$1``, ``$2`` and so on. ``schema`` is the Arrow schema of the result.
     """
 
     parameters: tuple[Any, ...]
@@ -78,9 +79,9 @@ class Description(msgspec.Struct, frozen=True):
 
 
 class SqlAnswer:
-    """The rows of a statement, made while they are read; use it with ``async with``, which ends the statement.
+    """The streaming result of a statement. Use it with ``async with``, which stops the statement on exit.
 
-    ``schema``: their Arrow schema. ``warning`` describes values that the result omits; it is usually empty.
+    ``schema`` is the Arrow schema of the rows. ``warning`` describes values that the result omits; it is usually empty.
     """
 
     def __init__(
@@ -92,11 +93,11 @@ class SqlAnswer:
         self._end = end
 
     def __aiter__(self) -> AsyncGenerator[Any, None]:
-        """Arrow record batches. Raises SqlError and what a read raises."""
+        """Iterate over the Arrow record batches. Iteration raises SqlError, or the error of a failed scan."""
         return self._batches
 
     async def close(self) -> None:
-        """End the statement if it still runs."""
+        """Stop the statement if it is still running."""
         try:
             await self._batches.aclose()
         finally:

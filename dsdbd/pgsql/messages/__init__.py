@@ -1,1 +1,1 @@
-"""Messages of PostgreSQL's protocol: ``reader`` and ``client`` read those of clients, ``server`` makes ours. Pure."""
+"""PostgreSQL protocol messages: ``reader`` and ``client`` decode input, and ``server`` encodes output. Pure."""

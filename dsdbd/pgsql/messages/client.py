@@ -1,4 +1,4 @@
-"""What the messages of clients say. Pure."""
+"""Decodes the messages that PostgreSQL clients send. Pure."""
 
 from __future__ import annotations
 
@@ -18,27 +18,27 @@ _CANCEL, _TLS, _GSS = 80_877_102, 80_877_103, 80_877_104
 
 
 class Startup(msgspec.Struct, frozen=True):
-    """The begin of a session. ``version``: of the protocol that the client would like, 3.0 or newer."""
+    """A StartupMessage. ``version`` is the protocol version that the client requests, 3.0 or later."""
 
     version: int
     parameters: dict[str, str]
 
 
 class EncryptionRequest(msgspec.Struct, frozen=True):
-    """Whether the server speaks TLS, or GSSAPI, which this one does not."""
+    """An SSLRequest or a GSSENCRequest. GSSAPI encryption is not supported."""
 
     is_tls: bool
 
 
 class CancelRequest(msgspec.Struct, frozen=True):
-    """End what another connection does. Both numbers are secret."""
+    """A request to cancel the statement running on another connection. Both fields are secret."""
 
     process: int
     key: int
 
 
 class Parse(msgspec.Struct, frozen=True):
-    """Prepare a statement. ``types``: those of its first parameters; 0 where the client leaves them open."""
+    """A Parse message. ``types`` holds the type OIDs of the leading parameters; 0 means unspecified."""
 
     name: str
     text: str
@@ -46,7 +46,10 @@ class Parse(msgspec.Struct, frozen=True):
 
 
 class Bind(msgspec.Struct, frozen=True):
-    """Give a prepared statement its parameters. Formats: whether each is binary, for all or one for each."""
+    """A Bind message, which supplies the parameter values for a prepared statement.
+
+    Each list of formats has one code per value, or a single code for all values: 0 for text, 1 for binary.
+    """
 
     portal: str
     statement: str
@@ -56,21 +59,21 @@ class Bind(msgspec.Struct, frozen=True):
 
 
 class Target(msgspec.Struct, frozen=True):
-    """A prepared statement, or one with its parameters, which is a portal."""
+    """The prepared statement or portal that a Describe or Close message refers to."""
 
     is_portal: bool
     name: str
 
 
 class Execute(msgspec.Struct, frozen=True):
-    """Get rows of a portal. ``max_rows``: 0 for all."""
+    """An Execute message, which fetches up to ``max_rows`` rows from a portal; 0 means no limit."""
 
     portal: str
     max_rows: int
 
 
 def parse_startup(content: bytes) -> Startup | EncryptionRequest | CancelRequest:
-    """The first message of a connection. Raises ProtocolViolation."""
+    """Decode the first message of a connection. Raises ProtocolViolation."""
     fields = _Fields(content)
     code = fields.number(">I")
     if code in (_TLS, _GSS):
@@ -86,18 +89,18 @@ def parse_startup(content: bytes) -> Startup | EncryptionRequest | CancelRequest
 
 
 def parse_text(content: bytes) -> str:
-    """A password, or the statements of a simple query. Raises ProtocolViolation."""
+    """Decode the string in a PasswordMessage or Query message. Raises ProtocolViolation."""
     return _Fields(content).text()
 
 
 def parse_parse(content: bytes) -> Parse:
-    """Raises ProtocolViolation."""
+    """Decode a Parse message. Raises ProtocolViolation."""
     fields = _Fields(content)
     return Parse(fields.text(), fields.text(), fields.numbers(">I"))
 
 
 def parse_bind(content: bytes) -> Bind:
-    """Raises ProtocolViolation."""
+    """Decode a Bind message. Raises ProtocolViolation."""
     fields = _Fields(content)
     portal, statement, formats = fields.text(), fields.text(), fields.numbers(">H")
     values = tuple(fields.value() for _ in range(fields.number(">H")))
@@ -105,27 +108,30 @@ def parse_bind(content: bytes) -> Bind:
 
 
 def parse_target(content: bytes) -> Target:
-    """What to describe or to close. Raises ProtocolViolation."""
+    """Decode a Describe or Close message. Raises ProtocolViolation."""
     if content[:1] not in (b"S", b"P"):
         raise ProtocolViolation("a target that is neither a statement nor a portal")
     return Target(content[:1] == b"P", _Fields(content[1:]).text())
 
 
 def parse_execute(content: bytes) -> Execute:
-    """Raises ProtocolViolation."""
+    """Decode an Execute message. Raises ProtocolViolation."""
     fields = _Fields(content)
     return Execute(fields.text(), fields.number(">I"))
 
 
 def binary_flags(formats: Sequence[int], count: int) -> list[bool]:
-    """Whether each of ``count`` values is binary: none without a format, and one format stands for all."""
+    """Return a flag for each of ``count`` values that is True if the value is in binary format.
+
+    An empty ``formats`` means text, and a single format code applies to all values.
+    """
     if len(formats) not in (0, 1, count) or any(one > 1 for one in formats):
         raise ProtocolViolation(f"the formats {list(formats)[:10]} for {count} values")
     return [bool(one) for one in formats] if len(formats) > 1 else [bool(formats and formats[0])] * count
 
 
 class _Fields:
-    """Reads the fields of one message, one after the other."""
+    """Reads the fields of one message in order."""
 
     def __init__(self, content: bytes) -> None:
         self._content = content

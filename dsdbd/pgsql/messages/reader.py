@@ -1,4 +1,4 @@
-"""Divides the bytes of a client into messages. Pure."""
+"""Splits the byte stream from a client into messages. Pure."""
 
 from __future__ import annotations
 
@@ -8,50 +8,50 @@ from dsdbd.limits import MAX_SQL_MESSAGE_BYTES
 from dsdbd.pgsql.sqlstate import PgsqlError, SqlState
 
 _MAX_STARTUP_BYTES = 10_000
-"""As PostgreSQL takes them."""
+"""PostgreSQL has the same limit."""
 MAX_LOGIN_BYTES = 65_535
-"""A password, and what else comes before the login."""
+"""The maximum size of a message before the client has authenticated."""
 _LENGTH = struct.Struct(">I")
 
 
 class ProtocolViolation(PgsqlError):
-    """Bytes after which nothing else of the client can be understood."""
+    """A malformed message, after which the rest of the client's input cannot be decoded."""
 
     def __init__(self, message: str) -> None:
         super().__init__(SqlState.PROTOCOL_VIOLATION, message)
 
 
 class MessageReader:
-    """Bytes that have arrived, and the messages in them."""
+    """Buffers incoming bytes and extracts complete messages from them."""
 
     def __init__(self) -> None:
         self._bytes = bytearray()
         self.max_bytes = MAX_LOGIN_BYTES
-        """Of one message."""
+        """The maximum size of one message."""
 
     def __len__(self) -> int:
-        """Bytes that are left."""
+        """Return the number of buffered bytes."""
         return len(self._bytes)
 
     def feed(self, data: bytes) -> None:
-        """Add what has arrived."""
+        """Append received bytes to the buffer."""
         self._bytes += data
 
     def trust(self) -> None:
-        """Take longer messages: the client has logged in."""
+        """Raise the message size limit after the client has authenticated."""
         self.max_bytes = MAX_SQL_MESSAGE_BYTES
 
     def take_startup(self) -> bytes | None:
-        """The first message, which has no letter; None until it is complete. Raises ProtocolViolation."""
+        """Return the startup message, which has no type byte, or None if incomplete. Raises ProtocolViolation."""
         return self._take(0, _MAX_STARTUP_BYTES)
 
     def take(self) -> tuple[bytes, bytes] | None:
-        """The letter and the content of the next message; None until it is complete. Raises ProtocolViolation."""
+        """Return the next message's type byte and payload, or None if incomplete. Raises ProtocolViolation."""
         content = self._take(1, self.max_bytes)
         return None if content is None else (content[:1], content[1:])
 
     def _take(self, letters: int, max_bytes: int) -> bytes | None:
-        """Letters and content of a message, without the length between them."""
+        """Consume one message and return it without its length field, or return None if it is incomplete."""
         if len(self._bytes) < letters + _LENGTH.size:
             return None
         (length,) = _LENGTH.unpack_from(self._bytes, letters)

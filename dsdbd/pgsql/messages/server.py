@@ -1,4 +1,4 @@
-"""The messages that a client gets. Those with rows are made in ``values/rows.py``. Pure."""
+"""Encodes the messages that the server sends, except row data (see ``values/rows.py``). Pure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from dsdbd.sql.catalog.types import PostgresType
 
 ENCRYPTION_YES, ENCRYPTION_NO = b"S", b"N"
-"""Answers to a request for encryption, which are no messages."""
+"""The responses to an encryption request. They are single bytes without a message header."""
 
 
 def _message(letter: bytes, *parts: bytes) -> bytes:
@@ -32,7 +32,7 @@ PARSED = _message(b"1")
 BOUND = _message(b"2")
 CLOSED = _message(b"3")
 NO_ROWS = _message(b"n")
-"""The description of a statement that gives none."""
+"""NoData, the response to Describe for a statement that returns no rows."""
 EMPTY_QUERY = _message(b"I")
 SUSPENDED = _message(b"s")
 COPY_DONE = _message(b"c")
@@ -45,27 +45,27 @@ def supported_protocol(options: Sequence[str]) -> bytes:
 
 
 def setting(name: str, value: str) -> bytes:
-    """The present value of a setting that clients follow."""
+    """Return ParameterStatus, which reports the current value of a setting."""
     return _message(b"S", _text(name), _text(value))
 
 
 def cancel_key(process: int, key: int) -> bytes:
-    """What the client needs to end its statements from another connection."""
+    """Return BackendKeyData, which lets the client cancel its statements from another connection."""
     return _message(b"K", struct.pack(">II", process, key))
 
 
 def ready(transaction: bytes) -> bytes:
-    """The next question may come. ``transaction``: ``I`` for none, ``T`` within one, ``E`` after an error in one."""
+    """Return ReadyForQuery. ``transaction`` is ``I`` (idle), ``T`` (in a transaction) or ``E`` (failed)."""
     return _message(b"Z", transaction)
 
 
 def complete(tag: str) -> bytes:
-    """A statement has ended."""
+    """Return CommandComplete with the given command tag."""
     return _message(b"C", _text(tag))
 
 
 def parameter_types(oids: Iterable[int]) -> bytes:
-    """The types of the parameters of a prepared statement."""
+    """Return ParameterDescription, which lists the parameter types of a prepared statement."""
     packed = [struct.pack(">I", oid) for oid in oids]
     return _message(b"t", struct.pack(">H", len(packed)), *packed)
 
@@ -73,7 +73,7 @@ def parameter_types(oids: Iterable[int]) -> bytes:
 def columns(
     names: Sequence[str], kinds: Sequence[PostgresType], modifiers: Sequence[int], is_binary: Sequence[bool]
 ) -> bytes:
-    """Names and types of the columns of the rows that follow."""
+    """Return RowDescription, which lists the names and types of the result columns."""
     parts = [struct.pack(">H", len(names))]
     for name, kind, modifier, binary in zip(names, kinds, modifiers, is_binary, strict=True):
         parts += (_text(name), struct.pack(">IHIhih", 0, 0, kind.oid, kind.length, modifier, binary))
@@ -81,23 +81,23 @@ def columns(
 
 
 def copy_begins(column_count: int, *, is_binary: bool) -> bytes:
-    """The rows of a COPY follow."""
+    """Return CopyOutResponse, which precedes the rows of a COPY."""
     return _message(b"H", struct.pack(">BH", is_binary, column_count), struct.pack(">H", is_binary) * column_count)
 
 
 def copy_data(data: bytes) -> bytes:
-    """A part of a COPY that is no row."""
+    """Return a CopyData message that contains ``data``."""
     return _message(b"d", data)
 
 
 def error(problem: PgsqlError, severity: str = "ERROR") -> bytes:
-    """An error; with the severity FATAL the connection ends."""
+    """Return ErrorResponse. The severity FATAL tells the client that the connection is about to close."""
     more = {"H": problem.hint, "P": str(problem.position or ""), "R": problem.routine}
     return _message(b"E", _fields(severity, problem.state, problem.message, more))
 
 
 def notice(state: str, message: str) -> bytes:
-    """A warning, after which the statement goes on."""
+    """Return NoticeResponse for a warning, which does not abort the statement."""
     return _message(b"N", _fields("WARNING", state, message, {}))
 
 

@@ -1,6 +1,7 @@
-"""What a text asks for: questions for the SQL engine, and what else clients of PostgreSQL send. Pure.
+"""Parses a query string into queries for the SQL engine and other PostgreSQL commands. Pure.
 
-``parser`` decides by the first words, which ``tokens`` finds behind comments. ``commands`` has the results.
+``tokens`` tokenizes the string and skips comments, ``parser`` classifies each statement by its first keywords, and
+``commands`` defines the parsed commands.
 """
 
 from dsdbd.pgsql.statements.parser import parse

@@ -1,4 +1,4 @@
-"""Statements as the PostgreSQL port understands them."""
+"""The parsed commands that a PostgreSQL session can run."""
 
 from __future__ import annotations
 
@@ -8,18 +8,18 @@ from dsdbd.pgsql.values.copy import CopyFormat
 
 
 class Question(msgspec.Struct, frozen=True):
-    """What the SQL engine answers. ``offset``: characters in front of it, in the text that the client sent."""
+    """A query for the SQL engine. ``offset`` is its start position in the client's query string."""
 
     text: str
     offset: int = 0
 
 
 class Begin(msgspec.Struct, frozen=True):
-    """Begin a transaction."""
+    """Start a transaction."""
 
 
 class End(msgspec.Struct, frozen=True):
-    """End it. ``begins``: the next one, at once."""
+    """Commit or roll back a transaction. If ``begins`` is true (AND CHAIN), a new transaction starts."""
 
     is_rollback: bool
     begins: bool = False
@@ -33,7 +33,7 @@ class Savepoint(msgspec.Struct, frozen=True):
 
 
 class Assignment(msgspec.Struct, frozen=True):
-    """Change a setting, or reset it if ``value`` is None. ``is_local``: only until the transaction ends."""
+    """Change a setting, or reset it if ``value`` is None. ``is_local`` limits the change to the transaction."""
 
     name: str
     value: str | None = None
@@ -52,20 +52,20 @@ class SetConfig(msgspec.Struct, frozen=True):
 
 
 class ResetAll(msgspec.Struct, frozen=True):
-    """Give every setting the value from the begin of the session. ``forgets``: DISCARD ALL, everything else, too."""
+    """Reset all settings. With ``forgets`` (DISCARD ALL), also drop prepared statements and cursors."""
 
     forgets: bool = False
 
 
 class Show(msgspec.Struct, frozen=True):
-    """Show a setting; if there is none of that name, ``question`` may mean something to the engine."""
+    """Show a setting. If no setting has that name, the statement is passed to the engine as ``question``."""
 
     name: str
     question: Question
 
 
 class Prepare(msgspec.Struct, frozen=True):
-    """Name a query. ``types`` has the OIDs of the parameter types that the statement declares."""
+    """Create a prepared statement. ``types`` has the OIDs of the declared parameter types."""
 
     name: str
     question: Question
@@ -80,13 +80,13 @@ class Execute(msgspec.Struct, frozen=True):
 
 
 class Deallocate(msgspec.Struct, frozen=True):
-    """Forget a prepared statement; None for all."""
+    """Deallocate a prepared statement, or all prepared statements if ``name`` is None."""
 
     name: str | None
 
 
 class DeclareCursor(msgspec.Struct, frozen=True):
-    """Name a question whose rows are fetched in parts. ``is_held``: beyond the transaction."""
+    """Declare a cursor for a query. If ``is_held`` is true, the cursor outlives its transaction."""
 
     name: str
     question: Question
@@ -94,7 +94,7 @@ class DeclareCursor(msgspec.Struct, frozen=True):
 
 
 class FetchRows(msgspec.Struct, frozen=True):
-    """Get rows of a cursor, or pass them with ``is_move``. ``count``: None for all that are left."""
+    """Fetch rows from a cursor, or skip them if ``is_move``. A ``count`` of None means all remaining rows."""
 
     name: str
     count: int | None
@@ -102,26 +102,26 @@ class FetchRows(msgspec.Struct, frozen=True):
 
 
 class CloseCursor(msgspec.Struct, frozen=True):
-    """Close a cursor; None for all."""
+    """Close a cursor, or all cursors if ``name`` is None."""
 
     name: str | None
 
 
 class CopyOut(msgspec.Struct, frozen=True):
-    """Send the rows of a question as a file."""
+    """Send the result of a query with COPY TO STDOUT."""
 
     question: Question
     format: CopyFormat
 
 
 class Ignored(msgspec.Struct, frozen=True):
-    """Something that is done by doing nothing. ``tag``: for the answer."""
+    """A command that is accepted but has no effect. ``tag`` is the command tag of the response."""
 
     tag: str
 
 
 class Refused(msgspec.Struct, frozen=True):
-    """Something that SQL does not do here. ``writes``: because it would change something."""
+    """An unsupported command. ``writes`` is true if it is rejected because SQL access is read-only."""
 
     word: str
     writes: bool = True

@@ -1,4 +1,4 @@
-"""Reads ``COPY … TO STDOUT`` with its options, those of PostgreSQL before 9.0, too. Pure."""
+"""Parses ``COPY … TO STDOUT`` and its options, including the syntax used before PostgreSQL 9.0. Pure."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _LETTERS = {"delimiter": "delimiter", "delimiters": "delimiter", "quote": "quote
 
 
 def parse_copy(reader: TokenReader, text: str) -> Command:
-    """The statement behind its first word, up to its end. Raises PgsqlError."""
+    """Parse a COPY statement. Raises PgsqlError."""
     reader.take()
     options: dict[str, Any] = {"format": "binary"} if reader.takes("binary") else {}
     question = _question(reader, text)
@@ -30,7 +30,7 @@ def parse_copy(reader: TokenReader, text: str) -> Command:
         return commands.Refused("COPY FROM")
     reader.expect("to")
     if not reader.takes("stdout"):
-        # A file or a program on the server.
+        # The target is a file or a program on the server.
         return commands.Refused("COPY TO a file", writes=False)
     reader.takes("with")
     if reader.takes("("):
@@ -47,7 +47,7 @@ def parse_copy(reader: TokenReader, text: str) -> Command:
 
 
 def _question(reader: TokenReader, text: str) -> Question:
-    """The question in parentheses, or one for the columns of a table."""
+    """Parse the source of a COPY: a query in parentheses, or a table name, for which a SELECT is built."""
     if reader.sees("("):
         start, end = reader.skip_parentheses()
         return Question(text[start:end], start)
@@ -65,7 +65,7 @@ def _question(reader: TokenReader, text: str) -> Question:
 
 
 def _option(reader: TokenReader, name: str, options: dict[str, Any]) -> None:
-    """An option in parentheses."""
+    """Parse the value of the COPY option ``name`` and store it in ``options``."""
     if name == "format":
         options["format"] = reader.string() if reader.next.kind is Kind.STRING else reader.name()
     elif name == "header":
@@ -84,7 +84,7 @@ def _option(reader: TokenReader, name: str, options: dict[str, Any]) -> None:
 
 
 def _older_option(reader: TokenReader, options: dict[str, Any]) -> None:
-    """An option without parentheses, such as ``CSV HEADER`` or ``DELIMITER AS ';'``."""
+    """Parse an option in the old syntax without parentheses, such as ``CSV HEADER`` or ``DELIMITER AS ';'``."""
     name = reader.name()
     if name in _FORMATS:
         options["format"] = name

@@ -1,4 +1,4 @@
-"""Divides a text into statements, and decides by its first words what each of them is. Pure."""
+"""Splits a query string into statements and classifies each by its first keywords. Pure."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _WRITES = re.compile(
     r"|security|truncate|update|vacuum"
 )
 _UNKNOWN = frozenset(("notify", "call"))
-"""Words of PostgreSQL that have no meaning here."""
+"""PostgreSQL commands that DSDB does not support."""
 _MODES = (
     *("isolation", "level", "serializable", "repeatable", "read", "committed", "uncommitted"),
     *("write", "only", "not", "deferrable", ","),
@@ -33,12 +33,12 @@ _MAX_COUNT_DIGITS = 19
 
 
 def parse(text: str) -> list[Command]:
-    """The statements of a text. Raises PgsqlError."""
+    """Parse a query string into one command per statement. Raises PgsqlError."""
     return [_statement(text, reader, end) for reader, end in _parts(text)]
 
 
 def _parts(text: str) -> Iterator[tuple[TokenReader, int]]:
-    """A reader for each statement that is not empty, and where it ends."""
+    """Yield a token reader and the end position of each non-empty statement."""
     for start, end in divide(text):
         reader = TokenReader(text, start, end)
         if reader.next is not END:
@@ -78,7 +78,7 @@ def _begin(reader: TokenReader) -> Command:
 
 
 def _skip_modes(reader: TokenReader) -> None:
-    """Isolation levels and the like: every transaction reads what is there."""
+    """Skip transaction modes such as the isolation level, because every transaction reads current data."""
     while reader.takes(*_MODES):
         pass
 
@@ -210,7 +210,7 @@ def _close(reader: TokenReader) -> Command:
 
 
 def _declare(reader: TokenReader, text: str, end: int) -> Command:
-    """DECLARE name [BINARY] [INSENSITIVE] [[NO] SCROLL] CURSOR [{WITH | WITHOUT} HOLD] FOR question."""
+    """Parse ``DECLARE name [BINARY] [INSENSITIVE] [[NO] SCROLL] CURSOR [{WITH | WITHOUT} HOLD] FOR query``."""
     reader.take()
     name = reader.name()
     while reader.takes("binary", "insensitive", "asensitive", "no", "scroll"):

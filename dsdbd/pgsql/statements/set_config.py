@@ -51,7 +51,7 @@ def parse_set_config(reader: TokenReader, text: str, end: int) -> SetConfig | No
 
 
 def _expression(reader: TokenReader, *ends: str) -> list[Token]:
-    """Take the tokens before the next of ``ends`` outside brackets."""
+    """Consume and return the tokens up to the first of ``ends`` that is outside brackets."""
     found, depth = [], 0
     while reader.next is not END and (depth or not reader.sees(*ends)):
         depth += reader.sees("(", "[") - reader.sees(")", "]")

@@ -1,4 +1,4 @@
-"""Reads the tokens of what PostgreSQL's clients send. Pure."""
+"""Reads the tokens of statements from PostgreSQL clients. Pure."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 END = Token(Kind.SYMBOL, "", -1, -1)
-"""Follows the last token of a text."""
+"""The sentinel that follows the last token."""
 
 
 def divide(text: str) -> Iterator[tuple[int, int]]:
-    """The places of the statements in a text, which semicolons divide. Raises PgsqlError."""
+    """Yield the start and end position of each semicolon-separated statement. Raises PgsqlError."""
     start = 0
     for token in _tokens(text, 0, len(text), TOKEN_OR_PLAIN):
         if token.kind is Kind.SYMBOL and token.value == ";":
@@ -26,7 +26,7 @@ def divide(text: str) -> Iterator[tuple[int, int]]:
 
 
 def _tokens(text: str, start: int, end: int, pattern: re.Pattern[str]) -> Iterator[Token]:
-    """The tokens of a part of ``text``. Raises PgsqlError."""
+    """Yield the tokens of ``text[start:end]``. Raises PgsqlError for an unterminated token."""
     try:
         yield from tokens(text, start, end, pattern)
     except Unterminated as error:
@@ -34,7 +34,7 @@ def _tokens(text: str, start: int, end: int, pattern: re.Pattern[str]) -> Iterat
 
 
 class TokenReader:
-    """Reads the tokens of one statement, one after the other. Raises PgsqlError for another one than is expected."""
+    """Reads the tokens of one statement in order. Methods raise PgsqlError on an unexpected token."""
 
     def __init__(self, text: str, start: int, end: int) -> None:
         self._text = text
@@ -42,45 +42,45 @@ class TokenReader:
         self.next = next(self._tokens, END)
 
     def take(self) -> Token:
-        """The next token."""
+        """Consume and return the next token."""
         taken, self.next = self.next, next(self._tokens, END)
         return taken
 
     def takes(self, *words: str) -> bool:
-        """Whether the next token is one of some words or symbols; it is taken then."""
+        """Consume the next token and return True if it is one of the given keywords or symbols."""
         if not self.sees(*words):
             return False
         self.take()
         return True
 
     def sees(self, *words: str) -> bool:
-        """Whether the next token is one of some words or symbols."""
+        """Return True if the next token is one of the given keywords or symbols, without consuming it."""
         return self.next.kind in (Kind.WORD, Kind.SYMBOL) and self.next.value in words
 
     def expect(self, *words: str) -> None:
-        """Take one of some words or symbols."""
+        """Consume the next token, which must be one of the given keywords or symbols."""
         if not self.takes(*words):
             raise self.unexpected()
 
     def name(self) -> str:
-        """Take a name, with or without quotes."""
+        """Consume and return a quoted or unquoted identifier."""
         if self.next.kind not in (Kind.WORD, Kind.NAME):
             raise self.unexpected()
         return self.take().value
 
     def string(self) -> str:
-        """Take a string."""
+        """Consume a string literal and return its value."""
         if self.next.kind is not Kind.STRING:
             raise self.unexpected()
         return self.take().value
 
     def expect_end(self) -> None:
-        """Refuse anything more."""
+        """Raise a syntax error if any tokens remain."""
         if self.next is not END:
             raise self.unexpected()
 
     def skip_parentheses(self) -> tuple[int, int]:
-        """Take what stands in parentheses; returns its place, without them."""
+        """Consume a parenthesized group, and return the start and end position of its contents."""
         start = self.next.end
         self.expect("(")
         depth = 1
@@ -93,7 +93,7 @@ class TokenReader:
         return start, token.start
 
     def unexpected(self) -> PgsqlError:
-        """The error for the next token."""
+        """Return a syntax error that points at the next token."""
         if self.next is END:
             return PgsqlError(SqlState.SYNTAX, "syntax error at end of input", position=len(self._text) + 1)
         found = self._text[self.next.start : self.next.end][:100]

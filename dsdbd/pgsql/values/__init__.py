@@ -1,5 +1,5 @@
-"""Values as PostgreSQL writes them: whole columns of Arrow become the rows of an answer, texts become parameters. Pure.
+"""Converts Arrow columns to PostgreSQL result rows, and PostgreSQL parameters to Python values. Pure.
 
-``types`` pairs the types, ``text`` and ``binary`` write columns in PostgreSQL's two formats, ``rows`` joins them, and
-``parameters`` reads what clients bind to ``$1``.
+``types`` looks up types, ``text`` and ``binary`` encode columns in PostgreSQL's two formats, ``rows`` assembles the
+columns into messages, and ``parameters`` decodes the values that clients bind to placeholders such as ``$1``.
 """

@@ -1,4 +1,4 @@
-"""Columns in PostgreSQL's binary format. Pure."""
+"""Encodes Arrow columns in PostgreSQL's binary format. Pure."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 POSTGRES_EPOCH_S = 946_684_800
-"""2000-01-01, from which PostgreSQL counts, in seconds since 1970."""
+"""The PostgreSQL epoch, 2000-01-01, in seconds since the Unix epoch."""
 _EPOCH_US, _EPOCH_DAYS = POSTGRES_EPOCH_S * 10**6, POSTGRES_EPOCH_S // 86_400
 _INTERVAL = np.dtype([("time", ">i8"), ("days", ">i4"), ("months", ">i4")])
 _ARRAY_HEAD = np.dtype(
@@ -40,7 +40,7 @@ _LIMB = np.uint64(0xFFFF_FFFF)
 
 
 def to_binary(values: pa.Array) -> pa.Array:
-    """The binary values of a column."""
+    """Encode each value of a column in PostgreSQL's binary format."""
     kind = values.type
     if pa.types.is_dictionary(kind):
         return to_binary(values.dictionary_decode())
@@ -62,19 +62,19 @@ def to_binary(values: pa.Array) -> pa.Array:
 
 
 def fixed_size(values: Any) -> pa.Array:
-    """The bytes of the items of a NumPy array."""
+    """Return a binary Arrow array with the raw bytes of each item of a NumPy array."""
     width = values.dtype.itemsize
     whole = pa.Array.from_buffers(pa.binary(width), len(values), [None, pa.py_buffer(np.ascontiguousarray(values))])
     return whole.cast(pa.binary())
 
 
 def with_nulls(encoded: pa.Array, values: pa.Array) -> pa.Array:
-    """``encoded`` without what stands for nulls of ``values``."""
+    """Return ``encoded`` with a null in every position where ``values`` is null."""
     return pc.if_else(values.is_valid(), encoded, None) if values.null_count else encoded
 
 
 def _numbers(values: pa.Array) -> Any:
-    """The values of a type with a fixed size, as NumPy array of the bytes that are sent."""
+    """Convert a column of a fixed-size type to a NumPy array in wire format."""
     kind = values.type
     if pa.types.is_boolean(kind):
         return values.cast(pa.uint8()).fill_null(0).to_numpy()
@@ -98,7 +98,7 @@ def _numbers(values: pa.Array) -> Any:
 
 
 def _numeric(values: pa.Array) -> pa.Array:
-    """Decimal numbers: digits to the base of 10,000, without zeros at either end, behind a head."""
+    """Encode decimals as ``numeric``: a header, then base-10,000 digits without leading or trailing zeros."""
     scale = values.type.scale
     is_negative, limbs = _limbs(values, 10 ** (-scale % 4))
     groups: list[Any] = []
@@ -109,7 +109,7 @@ def _numeric(values: pa.Array) -> pa.Array:
         groups.append(rest)
     digits = np.array(groups[::-1], ">i2").reshape(len(groups), len(values)).T
     used = digits != 0
-    # All from the first digit that is not zero to the last one.
+    # Keep the digits from the first to the last nonzero digit.
     used = np.logical_or.accumulate(used, axis=1) & np.logical_or.accumulate(used[:, ::-1], axis=1)[:, ::-1]
     heads = np.empty(len(values), _NUMBER_HEAD)
     heads["digits"] = used.sum(axis=1)
@@ -135,7 +135,7 @@ def _numeric_of_text(text: str) -> bytes:
 
 
 def _limbs(values: pa.Array, factor: int) -> tuple[Any, list[Any]]:
-    """Which numbers are negative, and their sizes times ``factor`` in parts of 32 bits, the lowest first."""
+    """Return a mask of the negative values, and the magnitudes times ``factor`` as 32-bit limbs, lowest first."""
     halves = np.frombuffer(values.buffers()[1], "<u8", 2 * len(values), values.offset * 16).reshape(-1, 2)
     halves = np.where(valid(values)[:, None], halves, 0)
     is_negative = halves[:, 1] >> np.uint64(63) == 1
@@ -167,12 +167,12 @@ def _list(values: pa.Array) -> pa.Array:
 
 
 def sized(values: pa.Array) -> pa.Array:
-    """Each value behind its length, and -1 for a null."""
+    """Prefix each value with its length. A null is encoded as the length -1."""
     return pc.binary_join_element_wise(*with_lengths([values]), b"", null_handling="replace", null_replacement=b"")
 
 
 def with_lengths(columns: Sequence[pa.Array]) -> list[pa.Array]:
-    """For each column its lengths and its values; a null has the length -1."""
+    """Return an array of encoded lengths followed by the values, for each column. A null has length -1."""
     parts: list[pa.Array] = []
     for column in columns:
         lengths = pc.binary_length(column).fill_null(-1).to_numpy()

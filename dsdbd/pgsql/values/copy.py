@@ -1,4 +1,4 @@
-"""The rows of ``COPY … TO STDOUT`` as lines of text or CSV. Pure."""
+"""Encodes the rows of ``COPY … TO STDOUT`` as text or CSV lines. Pure."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ if TYPE_CHECKING:
 
 _ESCAPES = {"\b": "b", "\f": "f", "\n": "n", "\r": "r", "\t": "t", "\v": "v"}
 BINARY_HEADER = b"PGCOPY\n\xff\r\n\0" + bytes(8)
-"""What a binary COPY begins with."""
+"""The file header of a binary COPY."""
 BINARY_END = b"\xff\xff"
 
 
 class CopyFormat(msgspec.Struct, frozen=True):
-    """``format``: text, csv or binary. ``null``: the text of a null. ``quoted``: columns that get quotes everywhere."""
+    """The options of a COPY. ``format`` is text, csv or binary, and ``null`` is the string for a null value."""
 
     format: str = "text"
     delimiter: str = "\t"
@@ -30,25 +30,25 @@ class CopyFormat(msgspec.Struct, frozen=True):
     quote: str = '"'
     escape: str = '"'
     quoted: frozenset[str] | None = frozenset()
-    """None for all columns."""
+    """The columns whose values are always quoted (FORCE_QUOTE), or None for all columns."""
 
 
 def encode_copy(columns: Sequence[pa.Array], names: Sequence[str], form: CopyFormat, zone: str) -> pa.Array:
-    """A line for each row, with its line feed."""
+    """Encode each row as a line that ends with a line feed."""
     write = _csv if form.format == "csv" else _text
     texts = [
         write(to_text(column, zone).cast(pa.string()), form, quotes_all=form.quoted is None or name in form.quoted)
         for column, name in zip(columns, names, strict=True)
     ]
     if len(texts) == 1 and form.format == "csv":
-        # Alone on its line it would end the data.
+        # Unquoted and alone on a line, this value would be read as the end-of-data marker.
         texts = [pc.if_else(pc.equal(texts[0], r"\."), _quoted(texts[0], form), texts[0])]
     lines = pc.binary_join_element_wise(*texts, form.delimiter, null_handling="replace", null_replacement=form.null)
     return pc.binary_join_element_wise(lines, "\n", "").cast(pa.binary())
 
 
 def header_line(names: Sequence[str], form: CopyFormat) -> bytes:
-    """The names of the columns as a line."""
+    """Return the header line, which lists the column names."""
     plain = msgspec.structs.replace(form, quoted=frozenset())
     row = [pa.array([name]) for name in names]
     line: bytes = encode_copy(row, names, plain, "")[0].as_py()

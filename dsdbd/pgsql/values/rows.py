@@ -1,4 +1,4 @@
-"""Rows of an answer, as the client gets them: one message for each, all of a batch in one piece of memory. Pure."""
+"""Encodes a batch of result rows as one message per row, in a single buffer. Pure."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ DATA_ROW, COPY_DATA = b"D", b"d"
 _HEAD = np.dtype([("kind", "S1"), ("length", ">i4"), ("columns", ">i2")])
 _LINE_HEAD = np.dtype([("kind", "S1"), ("length", ">i4")])
 _LENGTH_BYTES = 4
-"""A message's length counts itself, not the letter in front of it."""
+"""The length of a message includes the length field but not the type byte."""
 
 
 def encode_rows(columns: Sequence[pa.Array], is_binary: Sequence[bool], zone: str, kind: bytes = DATA_ROW) -> pa.Buffer:
-    """A message for each row; with ``COPY_DATA`` those of a binary COPY, which look the same behind the letter."""
+    """Encode each row as a DataRow message, or as a row of a binary COPY if ``kind`` is ``COPY_DATA``."""
     encoded = [to_binary(one) if binary else to_text(one, zone) for one, binary in zip(columns, is_binary, strict=True)]
     heads = np.empty(len(columns[0]) if columns else 0, _HEAD)
     heads["kind"], heads["columns"] = kind, len(columns)
@@ -33,20 +33,20 @@ def encode_rows(columns: Sequence[pa.Array], is_binary: Sequence[bool], zone: st
 
 
 def encode_lines(lines: pa.Array) -> pa.Buffer:
-    """A message of COPY for each line, which ends with a line feed."""
+    """Encode each newline-terminated line as a CopyData message."""
     heads = np.empty(len(lines), _LINE_HEAD)
     heads["kind"], heads["length"] = COPY_DATA, pc.binary_length(lines).to_numpy() + _LENGTH_BYTES
     return _joined([fixed_size(heads), lines])
 
 
 def slices(batch: pa.RecordBatch, size_bytes: int) -> Iterator[pa.RecordBatch]:
-    """Parts of a batch of about this size each."""
+    """Yield slices of a batch of about ``size_bytes`` each."""
     rows = max(1, batch.num_rows * size_bytes // max(batch.nbytes, 1))
     for start in range(0, batch.num_rows, rows):
         yield batch.slice(start, rows)
 
 
 def _joined(parts: list[Any]) -> pa.Buffer:
-    """The values of some columns, row by row, without anything between them."""
+    """Concatenate the values of the given columns, row by row, into one buffer."""
     whole = pc.binary_join_element_wise(*parts, b"", null_handling="replace", null_replacement=b"")
     return whole.buffers()[2]

@@ -1,6 +1,6 @@
-"""Columns as texts, in the words of PostgreSQL with ``DateStyle`` ISO. Pure.
+"""Encodes Arrow columns in PostgreSQL's text format, with ``DateStyle`` ISO. Pure.
 
-Arrow writes whole columns; only values that it writes in another way than PostgreSQL are made one by one.
+Arrow formats whole columns. Only the values that Arrow formats differently from PostgreSQL are formatted individually.
 """
 
 from __future__ import annotations
@@ -23,18 +23,18 @@ if TYPE_CHECKING:
 SECOND_US = 1_000_000
 _DAY_US = 86_400 * SECOND_US
 _FIRST_US, _LAST_US = -62_135_596_800 * SECOND_US, 253_402_300_800 * SECOND_US
-"""The years 1 to 9999, which have four digits."""
+"""The range of the years 1 to 9999, which are written with four digits."""
 _ZONE_RANGE_US = 9 * 10**15
-"""Beyond it, in the years 1684 and 2255, a zone keeps its offset."""
+"""Timestamps outside this range (the years 1684 to 2255) use the UTC offset at the nearest end of the range."""
 INFINITY_US, INFINITY_DAYS = (1 << 63) - 1, (1 << 31) - 1
 _INTERVAL = np.dtype([("months", "<i4"), ("days", "<i4"), ("ns", "<i8")])
 _PLAIN = (pa.types.is_integer, pa.types.is_floating, pa.types.is_decimal, pa.types.is_boolean)
 _QUOTED = r'^$|^(?i:null)$|[{}",\\\s]'
-"""Elements of an array that need quotes."""
+"""Matches the array elements that must be quoted."""
 
 
 def to_text(values: pa.Array, zone: str) -> pa.Array:
-    """The texts of a column, as binary values; ``zone`` is that of the client."""
+    """Format a column as PostgreSQL text and return a binary array. ``zone`` is the session time zone."""
     kind = values.type
     if pa.types.is_dictionary(kind):
         return to_text(values.dictionary_decode(), zone)
@@ -70,19 +70,19 @@ def to_text(values: pa.Array, zone: str) -> pa.Array:
 
 
 def valid(values: pa.Array) -> Any:
-    """Which values are there, bool[n]."""
+    """Return a NumPy boolean mask of the non-null values."""
     return values.is_valid().to_numpy(zero_copy_only=False)
 
 
 def microseconds(values: pa.Array) -> Any:
-    """The times of a column since 1970, int64[n]; anything where there is none."""
+    """Return a timestamp column as int64 microseconds since the Unix epoch, with 0 for nulls."""
     if values.type.unit != "us":
         values = values.cast(pa.timestamp("us", values.type.tz), safe=False)
     return values.view(pa.int64()).fill_null(0).to_numpy()
 
 
 def interval_parts(values: pa.Array) -> tuple[Any, Any, Any]:
-    """Months, days and microseconds of a column, int[n] each."""
+    """Return the months, days and microseconds of an interval column as three integer arrays."""
     parts = np.frombuffer(values.buffers()[1], _INTERVAL, len(values), values.offset * _INTERVAL.itemsize)
     return parts["months"], parts["days"], parts["ns"] // 1000
 
@@ -93,7 +93,7 @@ def _one_by_one(values: pa.Array, text_of: Callable[[Any], str]) -> pa.Array:
 
 
 def _mended(texts: pa.Array, values: pa.Array, odd: pa.Array, text_of: Callable[[Any], str]) -> pa.Array:
-    """``texts``, with those of the values that are ``odd`` made one by one."""
+    """Return ``texts`` with the entries selected by the mask ``odd`` reformatted by ``text_of``."""
     if not pc.any(odd).as_py():
         return texts
     odd = odd.fill_null(False)
@@ -101,13 +101,13 @@ def _mended(texts: pa.Array, values: pa.Array, odd: pa.Array, text_of: Callable[
 
 
 def _is_usual(values: pa.Array) -> pa.Array:
-    """Which numbers Arrow writes as PostgreSQL does."""
+    """Return a mask of the floats that Arrow formats in the same way as PostgreSQL."""
     size = pc.abs(values)
     return pc.or_(pc.and_(pc.greater_equal(size, 1e-4), pc.less(size, 1e10)), pc.equal(size, 0))
 
 
 def _hex(values: pa.Array) -> pa.Array:
-    """The mark of hexadecimal texts, and the digits of each value: those of all at once."""
+    """Encode a binary column in the hex format of ``bytea``, converting all values in one pass."""
     offsets = np.frombuffer(values.buffers()[1], np.int32, len(values) + 1, values.offset * 4)
     first, last = int(offsets[0]), int(offsets[-1])
     data = values.buffers()[2]
@@ -134,7 +134,7 @@ def _timestamp(values: pa.Array, zone: str) -> pa.Array:
 
 
 def _offset_texts(offsets_us: Any) -> pa.Array | str:
-    """The UTC offsets of some times, such as ``+01`` or ``-03:30``: one if all have the same."""
+    """Format UTC offsets as ``+01`` or ``-03:30``. Return a single string if all offsets are equal."""
     distinct, places = np.unique(offsets_us, return_inverse=True)
     texts = []
     for offset_us in distinct.tolist():
@@ -147,12 +147,12 @@ def _offset_texts(offsets_us: Any) -> pa.Array | str:
 
 
 def _trimmed(texts: pa.Array) -> pa.Array:
-    """Times without the zeros at the end of their fraction, which they all have."""
+    """Strip trailing zeros from fractional seconds. Every input string must have a fractional part."""
     return pc.utf8_rtrim(pc.utf8_rtrim(texts, characters="0"), characters=".")
 
 
 def _is_far(values: pa.Array, unit_us: int) -> pa.Array:
-    """Which times are outside the years of four digits; ``unit_us``: 1, or a day for dates."""
+    """Return a mask of the values outside the years 1 to 9999. ``unit_us`` is their unit in microseconds."""
     return pc.or_(pc.less(values, _FIRST_US // unit_us), pc.greater_equal(values, _LAST_US // unit_us))
 
 
@@ -170,7 +170,7 @@ def _far_date(days: int) -> str:
 
 
 def _far_year(date: str, time: str = "") -> str:
-    """A date, which begins with its astronomical year: the year 0 is 1 BC."""
+    """Format a date that starts with an astronomical year, in which the year 0 is 1 BC."""
     year, _, day = date.rpartition("-")[0].rpartition("-")[0], None, date[-5:]
     number = int(year)
     return f"{number:04}-{day}{time}" if number > 0 else f"{1 - number:04}-{day}{time} BC"
@@ -189,7 +189,7 @@ def _json(values: pa.Array) -> pa.Array:
 
 
 def _list(values: pa.Array, zone: str) -> pa.Array:
-    """Arrays, such as ``{1,2,NULL}``."""
+    """Format a list column as array literals, such as ``{1,2,NULL}``."""
     lists = variable_lists(values)
     texts = to_text(lists.values, zone).cast(pa.string())
     if not any(test(lists.type.value_type) for test in _PLAIN):
@@ -201,12 +201,12 @@ def _list(values: pa.Array, zone: str) -> pa.Array:
 
 
 def variable_lists(values: pa.Array) -> pa.Array:
-    """The same lists, with places of their own."""
+    """Convert fixed-size lists to variable-size lists, which have offsets. Return other lists unchanged."""
     return values.cast(pa.list_(values.type.value_type)) if pa.types.is_fixed_size_list(values.type) else values
 
 
 def list_of(lists: pa.Array, elements: pa.Array) -> pa.Array:
-    """``lists`` with other elements in their places."""
-    # Copied, because the places of a slice cannot be used with a mask.
+    """Return a list array with the offsets and nulls of ``lists`` and the values of ``elements``."""
+    # The offsets are copied because Arrow cannot combine sliced offsets with a mask.
     places = pa.array(lists.offsets.to_numpy().copy())
     return pa.ListArray.from_arrays(places, elements, mask=lists.is_null())

@@ -1,4 +1,4 @@
-"""Types of PostgreSQL as clients name them, by their numbers. Pure."""
+"""Looks up PostgreSQL types by OID and computes type modifiers. Pure."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dsdbd.sql.catalog.types import PostgresType, postgres_types
 
 
 def type_of_oid(oid: int) -> PostgresType:
-    """The type with this number; text for one that is not known."""
+    """Return the type with the given OID, or ``text`` if the OID is unknown."""
     return _by_oid().get(oid) or postgres_types()["text"]
 
 
@@ -21,12 +21,12 @@ def _by_oid() -> dict[int, PostgresType]:
 
 
 def is_list(arrow: Any) -> bool:
-    """Whether values of an Arrow type are lists."""
+    """Return True if an Arrow type is a list type."""
     return bool(pa.types.is_list(arrow) or pa.types.is_fixed_size_list(arrow))
 
 
 def modifier_of(arrow: Any) -> int:
-    """Digits and decimal places of a number as ``pg_attribute`` has them; -1 for other types."""
+    """Return the type modifier that encodes a decimal's precision and scale, or -1 for other types."""
     if not pa.types.is_decimal(arrow):
         return -1
     return int((arrow.precision << 16 | arrow.scale) + 4)

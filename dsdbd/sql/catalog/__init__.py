@@ -1,7 +1,8 @@
-"""What clients ask of PostgreSQL's catalogs, answered by DuckDB.
+"""Emulates PostgreSQL's system catalogs on top of DuckDB.
 
-psql, drivers and BI tools list databases, tables, columns and types with statements over ``pg_catalog`` and
-``information_schema``. DuckDB reads most of their grammar, has a part of these relations, and cannot be given more::
+psql, drivers and BI tools list databases, tables, columns and types by querying ``pg_catalog`` and
+``information_schema``. DuckDB parses most of these queries, but it has only some of the relations and cannot be
+extended with more, so the queries are translated::
 
     if is_catalog_statement(text):
         view = session_view(session, policies, default_policy)
@@ -10,8 +11,9 @@ psql, drivers and BI tools list databases, tables, columns and types with statem
             connection.register(name, table)  # until the statement has run
         text = translation.text
 
-``relations.txt`` has all relations of PostgreSQL 15 with their columns. ``contents`` and ``fixed`` fill those that DSDB
-can say something about; the others are empty. ``functions`` has an expression for each function DuckDB does not have.
+``relations.txt`` lists all relations of PostgreSQL 15 with their columns. ``contents`` and ``fixed`` populate the
+relations that apply to DSDB; the remaining relations are empty. ``functions`` defines an expression for each function
+that DuckDB lacks.
 """
 
 from dsdbd.sql.catalog.contents import TableInfo

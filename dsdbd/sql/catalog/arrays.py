@@ -98,7 +98,7 @@ def parse_array(text: str) -> Array:
 
 
 def _element(parts: deque[re.Match[str]], depth: int) -> str | Array | None:
-    """Take one element, which may be an array. Raises IndexError or ValueError if it is malformed."""
+    """Consume one element, which may be an array. Raises IndexError or ValueError if it is malformed."""
     part = parts.popleft()
     if part["symbol"] is None:
         is_null = part["plain"] is not None and part["plain"].upper() == "NULL"

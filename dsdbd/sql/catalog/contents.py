@@ -1,4 +1,4 @@
-"""Relations of PostgreSQL's catalogs that say something about the databases, tables and users of a session."""
+"""Builds the PostgreSQL catalog relations that describe the databases, tables and users of a session."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _UTF8 = 6
 
 
 class TableInfo(msgspec.Struct, frozen=True):
-    """A measurement, or a table of DSDB's own. ``columns``: name and Arrow type of each."""
+    """A measurement or a DSDB system table. ``columns`` holds the name and Arrow type of each column."""
 
     schema: str
     name: str
@@ -43,7 +43,7 @@ class TableInfo(msgspec.Struct, frozen=True):
 
 
 class Contents(msgspec.Struct, frozen=True):
-    """What one session sees: its database, all databases, the tables of its own, and the users."""
+    """The objects visible to a session: the current database and its tables, all databases, and the users."""
 
     database: str
     databases: Sequence[str]
@@ -52,19 +52,19 @@ class Contents(msgspec.Struct, frozen=True):
     view: SessionView
 
     def schemas(self) -> dict[str, int]:
-        """All schemas and their numbers."""
+        """Return the OID of each schema, by name."""
         names = sorted({table.schema for table in self.tables} - _SCHEMA_OIDS.keys())
         oids = object_oids((self.database, name, "") for name in names)
         return _SCHEMA_OIDS | {schema: oid for (_, schema, _), oid in oids.items()}
 
     def table_oids(self) -> list[int]:
-        """The number of each table."""
+        """Return the OID of each table, in the order of ``tables``."""
         keys = [(self.database, table.schema, table.name) for table in self.tables]
         oids = object_oids(keys)
         return [oids[key] for key in keys]
 
     def roles(self) -> dict[str, int]:
-        """All roles and their numbers."""
+        """Return the OID of each role, by name."""
         oids = object_oids(("", "", name) for name in self.users)
         return {name: oid for (_, _, name), oid in oids.items()} | {OWNER: OWNER_OID}
 
@@ -88,13 +88,13 @@ def _pg_class(contents: Contents) -> Columns:
 
 
 class _AllColumns:
-    """The columns of all relations: those of the session's tables, then those of the catalogs."""
+    """The columns of all relations: first the session's tables, then the catalog relations."""
 
     def __init__(self, contents: Contents) -> None:
         own = list(definitions().values())
         self._types = postgres_types()
         numbers = {name: number for number, name in enumerate(self._types)}
-        # By identity, because Arrow takes longer to compare two types than all else here takes for a column.
+        # Keyed by identity, because comparing two Arrow types costs more than all other work per column.
         given = {id(kind): kind for table in contents.tables for _, kind in table.columns}
         known = {key: numbers[postgres_type(kind).name] for key, kind in given.items()}
         self.names = [name for table in contents.tables for name, _ in table.columns]
@@ -109,11 +109,11 @@ class _AllColumns:
         self.numbers = pa.array(numpy.concatenate([numpy.arange(1, count + 1) for count in counts]))
 
     def of_relations(self, values: Sequence[object]) -> Any:
-        """For each column the value of its relation."""
+        """Expand one value per relation into one value per column."""
         return pa.array(values).take(self._relations)
 
     def of_types(self, value: Callable[[PostgresType], object]) -> Any:
-        """For each column what its type has."""
+        """Return an array with the result of ``value`` for the type of each column."""
         return pa.array([value(kind) for kind in self._types.values()]).take(self._kinds)
 
 
