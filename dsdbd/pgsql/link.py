@@ -117,8 +117,8 @@ class ClientLink(asyncio.Protocol):
         """Upgrade the connection to TLS. Raises OSError or ProtocolViolation."""
         if len(self._reader):
             # A man in the middle could have injected these bytes so that they are treated as encrypted input.
-            raise ProtocolViolation("bytes that came before the encryption has begun")
-        assert self._transport is not None, "the client asks"
+            raise ProtocolViolation("received unencrypted data before the TLS handshake")
+        assert self._transport is not None, "the connection is open"
         loop = asyncio.get_running_loop()
         transport = await loop.start_tls(
             self._transport, self, context, server_side=True, ssl_handshake_timeout=HANDSHAKE_TIMEOUT_S

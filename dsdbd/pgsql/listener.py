@@ -133,7 +133,7 @@ class PgsqlListener:
         finally:
             ending.close()
             if self._is_stopping:
-                stopping = PgsqlError(SqlState.STOPPING, "terminating connection: the node stops")
+                stopping = PgsqlError(SqlState.STOPPING, "terminating connection because the node is shutting down")
                 link.send(server.error(stopping, "FATAL"))
             self._counters["connsActive"] -= 1
             self._counters["bytesTx"] += link.sent_bytes
@@ -170,7 +170,7 @@ class PgsqlListener:
         self._unknown.remove(link.address, link)
         if len(self._sessions) >= self._max_sessions:
             raise PgsqlError(
-                SqlState.TOO_MANY_CONNECTIONS, f"this node has {self._max_sessions} SQL sessions, its most"
+                SqlState.TOO_MANY_CONNECTIONS, f"this node has reached its limit of {self._max_sessions} SQL sessions"
             )
         link.trust()
         return await self._welcome(link, startup, login, ending)

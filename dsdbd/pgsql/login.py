@@ -40,7 +40,7 @@ async def log_in(
     if needs_tls and not link.is_encrypted and not is_loopback_ip(link.address):
         raise PgsqlError(
             SqlState.NOT_AUTHORIZED,
-            "this node takes connections of other machines over TLS only",
+            "this node requires TLS for connections from other hosts",
             "Use sslmode=require.",
         )
     name = parameters.get("user", "")
@@ -54,7 +54,7 @@ async def log_in(
     elif database != _WITHOUT_MEASUREMENTS:
         readable = sorted(filter(login.may_read, databases))
         named = ", ".join(readable[:_MAX_NAMED]) + (", …" if len(readable) > _MAX_NAMED else "")
-        hint = f"There are: {named}." if named else "There is none yet that you may read."
+        hint = f"Available databases: {named}." if named else "There is no database that you are allowed to read."
         raise PgsqlError(SqlState.UNKNOWN_DATABASE, f'database "{database}" does not exist', hint)
     return login
 

@@ -28,7 +28,7 @@ async def send_rows(link: ClientLink, portal: Portal, most: int | None, zone: st
     Raises ClientGone, or any error that occurs while the rows are read.
     """
     outcome = portal.outcome
-    assert outcome is not None, "the statement runs"
+    assert outcome is not None, "the statement has started"
     if outcome.rows is None:
         link.send(server.complete(outcome.completed(0)))
         return 0
@@ -55,7 +55,7 @@ async def send_rows(link: ClientLink, portal: Portal, most: int | None, zone: st
 
 
 def _form(portal: Portal, rows: RowStream, zone: str) -> AnswerForm:
-    assert portal.outcome is not None, "the statement runs"
+    assert portal.outcome is not None, "the statement has started"
     file, names = portal.outcome.copy, rows.schema.names
     if file is None:
         return Rows(rows.schema, portal.told.schema or rows.schema, portal.formats, zone)

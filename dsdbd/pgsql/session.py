@@ -131,7 +131,7 @@ class Session:
             raise
         except Exception:
             log.exception("internal error in a statement")
-            self._fail(PgsqlError(SqlState.INTERNAL, "internal error; the daemon's log has the details"))
+            self._fail(PgsqlError(SqlState.INTERNAL, "internal error; see the daemon log for details"))
 
     def _fail(self, error: PgsqlError) -> None:
         self._counters["errors"] += 1
@@ -194,7 +194,7 @@ class Session:
             raise PgsqlError(SqlState.NOT_SUPPORTED, "EXECUTE requires a prepared statement that is a query")
         types = await self._parameter_types(prepared)
         if len(types) != len(command.arguments):
-            message = f'wrong number of parameters for prepared statement "{command.name}": it has {len(types)}'
+            message = f'wrong number of parameters for prepared statement "{command.name}": expected {len(types)}'
             raise PgsqlError(SqlState.SYNTAX, message)
         texts = [None if text is None else text.encode() for text in command.arguments]
         parameters = await self._decoded(texts, types, [False] * len(types))
@@ -202,7 +202,7 @@ class Session:
 
     async def _send(self, portal: Portal, most: int | None) -> None:
         """Send up to ``most`` rows of a started statement, then CommandComplete or PortalSuspended."""
-        assert portal.outcome is not None, "it runs"
+        assert portal.outcome is not None, "the statement has started"
         self._counters["rowsTx"] += await send_rows(self._link, portal, most, self._runner.settings.time_zone)
 
     # --- extended query protocol
@@ -359,7 +359,8 @@ class Session:
 async def _parsed(text: str) -> list[Command]:
     if len(text) > MAX_QUERY_CHARS:
         raise PgsqlError(
-            SqlState.TOO_LARGE, f"the statement has {len(text)} characters, and may have {MAX_QUERY_CHARS}"
+            SqlState.TOO_LARGE,
+            f"the statement has {len(text)} characters, which exceeds the limit of {MAX_QUERY_CHARS}",
         )
     return await _without_blocking(lambda: parse(text), len(text))
 

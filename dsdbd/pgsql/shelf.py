@@ -47,7 +47,9 @@ class Shelf(Generic[_Item]):
         if self._size_bytes + size_bytes > MAX_SQL_SESSION_BYTES:
             limit = f"{MAX_SQL_SESSION_BYTES >> 20} MB"
             raise PgsqlError(
-                SqlState.OUT_OF_MEMORY, f"one connection may keep {limit} of each kind of {self._what}", "Close some."
+                SqlState.OUT_OF_MEMORY,
+                f"the {self._what}s of a connection are limited to {limit}",
+                "Close the ones that you no longer need.",
             )
         self._items[name] = item, size_bytes
         self._size_bytes += size_bytes

@@ -81,7 +81,7 @@ def parse_startup(content: bytes) -> Startup | EncryptionRequest | CancelRequest
     if code == _CANCEL:
         return CancelRequest(fields.number(">I"), fields.number(">I"))
     if code >> 16 != PROTOCOL >> 16:
-        raise ProtocolViolation(f"protocol {code >> 16}.{code & 0xFFFF} is not supported: this server speaks 3.0")
+        raise ProtocolViolation(f"protocol {code >> 16}.{code & 0xFFFF} is not supported: this server supports 3.0")
     parameters: dict[str, str] = {}
     while name := fields.text():
         parameters[name] = fields.text()
@@ -110,7 +110,7 @@ def parse_bind(content: bytes) -> Bind:
 def parse_target(content: bytes) -> Target:
     """Decode a Describe or Close message. Raises ProtocolViolation."""
     if content[:1] not in (b"S", b"P"):
-        raise ProtocolViolation("a target that is neither a statement nor a portal")
+        raise ProtocolViolation("the target of a Describe or Close message must be a statement or a portal")
     return Target(content[:1] == b"P", _Fields(content[1:]).text())
 
 
@@ -126,7 +126,7 @@ def binary_flags(formats: Sequence[int], count: int) -> list[bool]:
     An empty ``formats`` means text, and a single format code applies to all values.
     """
     if len(formats) not in (0, 1, count) or any(one > 1 for one in formats):
-        raise ProtocolViolation(f"the formats {list(formats)[:10]} for {count} values")
+        raise ProtocolViolation(f"invalid format codes {list(formats)[:10]} for {count} values")
     return [bool(one) for one in formats] if len(formats) > 1 else [bool(formats and formats[0])] * count
 
 
@@ -140,18 +140,18 @@ class _Fields:
     def text(self) -> str:
         end = self._content.find(b"\0", self._place)
         if end < 0:
-            raise ProtocolViolation("a text without its end")
+            raise ProtocolViolation("unterminated string in message")
         start, self._place = self._place, end + 1
         try:
             return self._content[start:end].decode()
         except UnicodeDecodeError as error:
-            raise ProtocolViolation("a text that is not UTF-8") from error
+            raise ProtocolViolation("string in message is not valid UTF-8") from error
 
     def number(self, form: str) -> int:
         try:
             (number,) = struct.unpack_from(form, self._content, self._place)
         except struct.error as error:
-            raise ProtocolViolation("a message that is too short") from error
+            raise ProtocolViolation("message is too short") from error
         self._place += struct.calcsize(form)
         return int(number)
 
@@ -165,5 +165,5 @@ class _Fields:
             return None
         start, self._place = self._place, self._place + length
         if self._place > len(self._content):
-            raise ProtocolViolation("a message that is too short")
+            raise ProtocolViolation("message is too short")
         return self._content[start : self._place]

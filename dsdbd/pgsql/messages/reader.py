@@ -56,7 +56,7 @@ class MessageReader:
             return None
         (length,) = _LENGTH.unpack_from(self._bytes, letters)
         if not _LENGTH.size <= length <= max_bytes:
-            raise ProtocolViolation(f"a message of {length} bytes: it may have {max_bytes}")
+            raise ProtocolViolation(f"invalid message length of {length} bytes: the maximum is {max_bytes}")
         end = letters + length
         if len(self._bytes) < end:
             return None

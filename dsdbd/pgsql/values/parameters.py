@@ -147,7 +147,7 @@ def _numeric_from_binary(data: bytes) -> Decimal:
         return Decimal({0xD000: "Infinity", 0xF000: "-Infinity"}.get(sign, "NaN"))
     groups = struct.unpack(f">{count}H", data[8:])
     if max(groups, default=0) > 9999:
-        raise ValueError("not a digit")
+        raise ValueError("invalid base-10000 digit")
     digits = "".join(f"{group:04}" for group in groups)
     value = Decimal(f"{'-' if sign else ''}{digits or '0'}E{(weight + 1 - count) * 4}")
     if (weight + 1) * 4 + places > len(digits) + _MAX_PADDING_DIGITS:
@@ -163,7 +163,7 @@ def _array_from_binary(data: bytes, element: PostgresType) -> list[Any]:
     if dimensions != 1:
         raise PgsqlError(SqlState.NOT_SUPPORTED, "array parameters with more than one dimension are not supported")
     if element_oid != element.oid and not {element.name, type_of_oid(element_oid).name} <= _STRING_TYPES:
-        raise ValueError("another element type")
+        raise ValueError("wrong element type")
     count, _ = struct.unpack_from(">ii", data, 12)
     values: list[Any] = []
     start = 20
