@@ -126,7 +126,7 @@ class RowStream:
 
 
 def as_told(batch: Any, told: Any) -> list[pa.Array]:
-    """The columns of a batch in the types that the client was told before the values of parameters were known."""
+    """Return the columns of a batch, cast to the types described to the client before parameters were bound."""
     if batch.schema.types == told.types:
         return list(batch.columns)
     try:
@@ -155,7 +155,7 @@ def _cast_keeping_scale(column: pa.Array, kind: Any) -> pa.Array:
 
 
 def columns_changed() -> PgsqlError:
-    """What clients know from PostgreSQL, word by word: they prepare the statement again by themselves."""
+    """Return PostgreSQL's exact error for a changed result type, on which drivers prepare the statement again."""
     message, routine = "cached plan must not change result type", "RevalidateCachedQuery"
     return PgsqlError(SqlState.NOT_SUPPORTED, message, routine=routine)
 

@@ -1,4 +1,4 @@
-"""SqlEngine: runs the SQL statements of a node's clients in worker processes."""
+"""Runs the SQL statements of a node's clients in worker processes."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _THREADS_PER_SLOT = 4
 
 
 class SqlEngine:
-    """One per node. Each running statement has its own worker process; further statements wait."""
+    """The SQL engine of a node. Each running statement has its own worker process; further statements wait."""
 
     def __init__(self, services: Services) -> None:
         self._node = node = services.node
@@ -102,7 +102,7 @@ class SqlEngine:
         )
 
     async def _begin(self, text: str, session: SqlSession, stack: contextlib.ExitStack) -> Execution:
-        """Wait for a worker. Closing ``stack`` ends the statement."""
+        """Wait for a worker and return the statement's execution. Closing ``stack`` stops the statement."""
         config = self._node.config
         if not config.sql.enabled:
             raise RequestError("SQL is switched off on this node: [sql] enabled is false")
@@ -133,7 +133,7 @@ class SqlEngine:
     def _tracked(
         self, text: str, session: SqlSession, cancelled: Cancellation, stop: Callable[[str], None]
     ) -> Iterator[None]:
-        """Within the block the statement is a running query, which KILL QUERY and ``query-timeout`` can end."""
+        """Register the statement as a running query, which KILL QUERY and ``query-timeout`` can cancel."""
         shown = text if len(text) <= MAX_SHOWN_QUERY_CHARS else text[:MAX_SHOWN_QUERY_CHARS] + "…"
         running = self._queries.begin(
             lambda: shown,

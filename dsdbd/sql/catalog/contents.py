@@ -280,7 +280,7 @@ def _pg_settings(contents: Contents) -> Columns:
 
 
 def _table_places(contents: Contents) -> list[tuple[int, str, str, bool]]:
-    """Return the number, schema and name of every relation, and whether its name alone finds it."""
+    """Return the OID, schema and name of every relation, and whether the search path makes it visible."""
     places = [(one.oid, one.schema, one.name) for one in definitions().values()]
     places += [(oid, one.schema, one.name) for oid, one in zip(contents.table_oids(), contents.tables, strict=True)]
     ranks = {schema: rank for rank, schema in enumerate(contents.view.searched)}
@@ -325,7 +325,7 @@ OF_SESSION: dict[str, Callable[[Contents], Columns]] = {
         (oid, is_visible) for oid, _, _, is_visible in _table_places(contents)
     ),
 }
-"""Relations that differ between sessions, by their names."""
+"""The builder function for each relation whose contents depend on the session."""
 
 OF_TABLES = frozenset(
     (
@@ -333,4 +333,4 @@ OF_TABLES = frozenset(
         *("dsdb_schema_names", "dsdb_schema_oids", "dsdb_table_names", "dsdb_table_oids", "dsdb_visible_oids"),
     )
 )
-"""Those of them that tell something about the tables of the session."""
+"""The session-dependent relations that require the list of tables in the session's database."""

@@ -1,4 +1,4 @@
-"""The relations of PostgreSQL's catalogs and their columns."""
+"""Loads the definitions of PostgreSQL's catalog relations and their columns."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import msgspec
 
 
 class Column(msgspec.Struct, frozen=True):
-    """A column of a catalog; ``type`` is its name in ``types``."""
+    """A column of a catalog relation. ``type`` is the name of its PostgreSQL type."""
 
     name: str
     type: str
@@ -17,7 +17,7 @@ class Column(msgspec.Struct, frozen=True):
 
 
 class Definition(msgspec.Struct, frozen=True):
-    """A relation of a catalog; ``kind`` as in ``pg_class``: ``r`` for a table, ``v`` for a view."""
+    """A catalog relation. As in ``pg_class``, ``kind`` is ``r`` for a table and ``v`` for a view."""
 
     schema: str
     name: str
@@ -28,7 +28,7 @@ class Definition(msgspec.Struct, frozen=True):
 
 @functools.cache
 def definitions() -> dict[str, Definition]:
-    """All relations by name, which no two schemas have in common."""
+    """Return all catalog relations by name. The names are unique across schemas."""
     found = {}
     for line in resources.files(__package__).joinpath("relations.txt").read_text().splitlines():
         place, oid, kind, *columns = line.split(" ")
@@ -38,12 +38,12 @@ def definitions() -> dict[str, Definition]:
 
 
 def _column(text: str) -> Column:
-    """``oid:oid!`` is one that is never empty."""
+    """Parse a column definition of the form ``name:type``. A trailing ``!`` means NOT NULL."""
     name, _, kind = text.rpartition(":")
     return Column(name, kind.rstrip("!"), not kind.endswith("!"))
 
 
 @functools.cache
 def column_types() -> dict[str, str]:
-    """The type of each column by its name, which is the same wherever two relations have it."""
+    """Return the type of each catalog column by name. Columns with the same name have the same type."""
     return {column.name: column.type for one in definitions().values() for column in one.columns}

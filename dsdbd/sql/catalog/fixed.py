@@ -1,4 +1,4 @@
-"""Relations of PostgreSQL's catalogs that are the same for every session."""
+"""Builds the PostgreSQL catalog relations whose contents are the same for every session."""
 
 from __future__ import annotations
 
@@ -9,14 +9,17 @@ from dsdbd.sql.catalog.names import OWNER_OID
 from dsdbd.sql.catalog.types import postgres_types, type_functions
 
 Columns: TypeAlias = Mapping[str, Any]
-"""Values of columns by name: a list or array with one for each row, or one value for all rows; others are empty."""
+"""Column values by name: a list or array with one value per row, or one value for all rows.
+
+Omitted columns are NULL, or have a default value if they are NOT NULL.
+"""
 
 PG_CATALOG_OID = 11
 HEAP, TABLESPACE = 2, 1663
 
 
 def lookup_columns(pairs: Iterable[tuple[object, object]]) -> Columns:
-    """The columns of a relation with keys and values, for functions and casts that turn one into the other."""
+    """Return the columns of a key-value relation, which functions and casts use to look up names and OIDs."""
     found: dict[str, str] = {}
     for key, value in pairs:
         found.setdefault(str(key), str(value))
@@ -90,4 +93,4 @@ FIXED: dict[str, Callable[[], Columns]] = {
         (name, one.oid) for one in postgres_types().values() for name in {one.name, one.title, f"pg_catalog.{one.name}"}
     ),
 }
-"""By their names. Relations that are neither here nor in ``contents.OF_SESSION`` have no rows."""
+"""The builder function for each fixed relation. Relations not here or in ``contents.OF_SESSION`` are empty."""

@@ -1,6 +1,6 @@
-"""Functions and words of PostgreSQL that DuckDB does not have or answers otherwise, as expressions of DuckDB.
+"""DuckDB equivalents of the PostgreSQL functions and types that DuckDB lacks or implements differently.
 
-``{0}`` is the first argument, ``{all}`` all of them with their commas.
+In the expression templates, ``{0}`` is the first argument and ``{all}`` is the comma-separated argument list.
 """
 
 from __future__ import annotations
@@ -15,7 +15,10 @@ NO_NUMBER = "CAST(NULL AS BIGINT)"
 
 
 def lookup(relation: str, key: str) -> str:
-    """The value of a key in a relation of ``lookup_columns``, whose columns no key can mean."""
+    """Return a subquery that looks up ``key`` in a relation built by ``lookup_columns``.
+
+    The relation's column names are chosen so that they cannot shadow a column that ``key`` refers to.
+    """
     return f"(SELECT lookup_value FROM {relation} WHERE lookup_key = CAST({key} AS VARCHAR))"  # noqa: S608
 
 
@@ -29,7 +32,7 @@ def lookup_each(relation: str, keys: str) -> str:
 
 
 def lookup_oid(relation: str, key: str) -> str:
-    """The number of a name."""
+    """Return an expression that looks up the OID of the name ``key`` in ``relation``."""
     return f"CAST({lookup(relation, key)} AS UINTEGER)"
 
 
@@ -95,15 +98,15 @@ FUNCTIONS: dict[str, str] = {
 
 
 def call(name: str, arguments: list[str]) -> str:
-    """The expression that stands for a call of one of FUNCTIONS. Raises IndexError if an argument is missing."""
+    """Return the expression that replaces a call of one of FUNCTIONS. Raises IndexError for too few arguments."""
     text = FUNCTIONS[name].format(*arguments, all=", ".join(arguments))
-    # Parameters of arguments that the expression does not use have to stay in the statement.
+    # Placeholders in unused arguments must remain in the statement, because the client still binds them.
     unused = [f"({argument}) IS NULL" for argument in arguments if "$" in argument and argument not in text]
     return f"CASE WHEN {' OR '.join(unused)} THEN NULL ELSE {text} END" if unused else text
 
 
 def formatted(arguments: list[str]) -> str:
-    """``format('%I.%s', a, b)``: its texts and arguments, one after another. DuckDB's own has other marks."""
+    """Translate a call such as ``format('%I.%s', a, b)`` to ``concat``, because DuckDB uses other specifiers."""
     if not arguments or not arguments[0].startswith("'") or "%" not in arguments[0]:
         return f"format({', '.join(arguments)})"
     texts = re.split(r"%([sIL%])", arguments[0][1:-1])
@@ -136,7 +139,7 @@ DEFINITIONS = (
         "THEN buckets + 1 ELSE CAST(floor((operand - low) * buckets / (high - low)) AS INTEGER) + 1 END"
     ),
 )
-"""Functions of PostgreSQL about times and histograms, and a type, for statements that ask no catalog."""
+"""PostgreSQL's time and histogram functions and its ``jsonb`` type, which are available without translation."""
 
 TYPES: dict[str, str] = {
     "aclitem": "VARCHAR",
@@ -153,7 +156,7 @@ TYPES: dict[str, str] = {
     "yes_or_no": "VARCHAR",
     **_each("regcollation regconfig regdictionary regoper regoperator", "VARCHAR"),
 }
-"""DuckDB's names of types that it does not know, or takes for others."""
+"""The DuckDB equivalents of the PostgreSQL types that DuckDB lacks or interprets differently."""
 
 NAMES_OF = {
     "regclass": ("dsdb_table_names", "dsdb_table_oids"),
@@ -163,4 +166,4 @@ NAMES_OF = {
     "regrole": ("dsdb_role_names", "dsdb_role_oids"),
     "regtype": ("dsdb_type_names", "dsdb_type_oids"),
 }
-"""Types whose values are numbers and look like names: the relation that has the names, and the one with the numbers."""
+"""For each OID alias type, the lookup relations that map OIDs to names and names to OIDs."""

@@ -1,4 +1,4 @@
-"""Names and numbers of tables as clients of PostgreSQL see them."""
+"""Identifier quoting, and the names and OIDs under which PostgreSQL clients see tables."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from collections.abc import Iterable
 
 PUBLIC, PG_CATALOG, INFORMATION_SCHEMA = "public", "pg_catalog", "information_schema"
 OWNER = "dsdb"
-"""The role that has all databases, schemas and tables; nobody logs in as it."""
+"""The role that owns all databases, schemas and tables. No client logs in as this role."""
 OWNER_OID = 10
 FIRST_OID = 16_384
-"""Numbers below it are those of PostgreSQL's own objects."""
+"""Lower OIDs are reserved for PostgreSQL's built-in objects."""
 _NUMBERS = 2**31 - FIRST_OID
 
 _PLAIN = re.compile(r"[a-z_][a-z0-9_$]*")
@@ -29,11 +29,11 @@ _KEYWORDS = (
     "xmlpi xmlroot xmlserialize xmltable"
 )
 KEYWORDS = frozenset(_KEYWORDS.split())
-"""Words that PostgreSQL puts in quotes where they are names."""
+"""The keywords that PostgreSQL quotes when they are used as identifiers."""
 
 
 def quoted(name: str) -> str:
-    """The name as it stands in a statement: with quotes where it needs them."""
+    """Return ``name`` as a SQL identifier, in double quotes if necessary."""
     return name if _PLAIN.fullmatch(name) and name not in KEYWORDS else _in_quotes(name)
 
 
@@ -52,17 +52,17 @@ def whole_name(schema: str, name: str, *, is_visible: bool) -> str:
 
 
 def written_names(schema: str, name: str, *, is_visible: bool) -> set[str]:
-    """Return all ways in which clients write the name of a table."""
+    """Return every spelling of a table's name: quoted or unquoted, and unqualified if the table is visible."""
     names, schemas = {quoted(name), _in_quotes(name)}, {quoted(schema), _in_quotes(schema)}
     found = {f"{parent}.{child}" for parent in schemas for child in names}
     return found | names if is_visible else found
 
 
 def object_oids(keys: Iterable[tuple[str, str, str]]) -> dict[tuple[str, str, str], int]:
-    """A number for each (database, schema, name), the same on every node.
+    """Return an OID for each (database, schema, name) key. The OIDs are the same on every node.
 
-    It comes from the key alone, unless another key had it first. The numbers must not change between
-    versions, because clients can look them up on one node and use them on another.
+    An OID is a hash of its key, and is adjusted only after a collision. OIDs must not change between versions, because
+    clients can look them up on one node and use them on another.
     """
     found: dict[tuple[str, str, str], int] = {}
     taken: set[int] = set()

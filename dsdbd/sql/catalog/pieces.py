@@ -1,4 +1,4 @@
-"""The new text of a statement while it is written: expressions that have just ended can still be changed."""
+"""An output buffer for a translated statement, in which the most recent expression can be rewritten."""
 
 from __future__ import annotations
 
@@ -18,9 +18,10 @@ _NO_FUNCTIONS = frozenset(_WORDS_BEFORE_BRACKETS.split())
 
 
 class Piece(msgspec.Struct):
-    """A token or an expression. ``start``: the piece with which the expression begins that ends with this one.
+    """A token or a rewritten expression in the output.
 
-    ``name``: that of a column with this expression in PostgreSQL, where DuckDB takes another one.
+    ``start`` is the index of the first fragment of the expression that ends with this fragment. ``name`` is the column
+    name that PostgreSQL would assign to the expression, if DuckDB would choose a different name.
     """
 
     space: str
@@ -30,7 +31,7 @@ class Piece(msgspec.Struct):
 
 
 class Bracket(msgspec.Struct):
-    """An open bracket: its place, the function or word before it, and the commas between its arguments."""
+    """An open bracket: its index in the output, the word before it, and the indexes of its commas."""
 
     place: int
     word: str
@@ -38,12 +39,12 @@ class Bracket(msgspec.Struct):
 
     @property
     def function(self) -> str:
-        """The function whose arguments it has; empty for other brackets."""
+        """The name of the function that the bracket belongs to, or an empty string if it is not a call."""
         return "" if self.word in _NO_FUNCTIONS else self.word
 
 
 class Pieces:
-    """What has been written so far."""
+    """The translated statement so far, as a list of fragments and a stack of open brackets."""
 
     def __init__(self) -> None:
         self._all: list[Piece] = []
@@ -57,20 +58,20 @@ class Pieces:
 
     @property
     def name(self) -> str:
-        """The name of a column with the expression that ends here; empty where DuckDB finds it."""
+        """PostgreSQL's column name for the last expression, or an empty string if DuckDB chooses the same name."""
         return self._all[-1].name if self._all else ""
 
     def last(self, count: int) -> list[str]:
-        """The texts of the last pieces; empty ones before the first."""
+        """Return the text of the last ``count`` fragments, padded at the front with empty strings."""
         return [*[""] * count, *(piece.text for piece in self._all[-count:])][-count:]
 
     @property
     def operand(self) -> int:
-        """The place of the expression that ends here."""
+        """The index of the first fragment of the last expression."""
         return self._all[-1].start if self._all else 0
 
     def write(self, token: Token, text: str | None = None, start: int | None = None) -> None:
-        """Append a token, or ``text`` in its place; ``start`` for one that ends a longer expression."""
+        """Append a token, or ``text`` instead of it. ``start`` is the index where its expression starts."""
         place = len(self._all) if start is None else start
         self._all.append(Piece(token.space, token.text if text is None else text, place))
 
@@ -81,13 +82,13 @@ class Pieces:
         self.write(token)
 
     def comma(self, token: Token) -> None:
-        """Append a comma."""
+        """Append a comma, and record its index in the innermost open bracket."""
         if self.brackets:
             self.brackets[-1].commas.append(len(self._all))
         self.write(token)
 
     def close(self, token: Token) -> Bracket:
-        """Append a closing bracket; returns what it closes."""
+        """Append a closing bracket, and return the matching open bracket."""
         bracket = self.brackets.pop()
         start = bracket.place
         is_subscript = token.text == "]" and start and re.match(r"[\w\")\]]", self._all[start - 1].text[-1:])
@@ -98,24 +99,24 @@ class Pieces:
         return bracket
 
     def end_window(self, bracket: Bracket) -> None:
-        """Make the OVER clause that has just been closed a part of the call before it, which names the column."""
+        """Attach the OVER clause that was just closed to the preceding call, which determines the column name."""
         if bracket.place > 1 and (call := self._all[bracket.place - 2]).name:
             self._all[-1].start, self._all[-1].name = call.start, call.name
 
     def arguments(self, bracket: Bracket) -> list[str]:
-        """What stands in a bracket that has just been closed, between its commas."""
+        """Return the comma-separated arguments inside the bracket that was just closed."""
         begins, ends = [bracket.place, *bracket.commas], [*bracket.commas, len(self._all) - 1]
         found = [self.text_from(begin + 1, end) for begin, end in zip(begins, ends, strict=True)]
         return [] if found == [""] else found
 
     def text_from(self, begin: int, end: int | None = None) -> str:
-        """The text of some pieces."""
+        """Return the text of the fragments from index ``begin`` up to ``end``."""
         return "".join(piece.space + piece.text for piece in self._all[begin:end]).strip()
 
     def replace(self, start: int, text: str, name: str = "") -> None:
-        """Write another expression in the place of the pieces from ``start``. Raises SqlError for a very long one.
+        """Replace the fragments from index ``start`` with ``text``. Raises SqlError if ``text`` is too long.
 
-        ``name``: that of a column with it, if it is not that of the last piece.
+        ``name`` is the column name of the new expression. It defaults to the name of the last fragment.
         """
         if len(text) > MAX_CATALOG_EXPRESSION:
             raise SqlError("an expression with functions or casts of PostgreSQL is too long", "Parser")

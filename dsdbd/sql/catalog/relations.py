@@ -1,4 +1,4 @@
-"""Makes the relations of PostgreSQL's catalogs as Arrow tables."""
+"""Builds PostgreSQL's catalog relations as Arrow tables."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ def relations(
     users: Sequence[str],
     view: SessionView = DEFAULT_VIEW,
 ) -> dict[str, Any]:
-    """The relations of a ``Translation`` by the names under which DuckDB has to find them.
+    """Return the relations that a ``Translation`` references, keyed by the name to register in DuckDB.
 
-    ``tables``: those of ``database``. A measurement with the name of a relation is preferred where the statement does
-    not say ``pg_catalog``.
+    ``tables`` lists the tables of ``database``. A measurement takes precedence over a catalog relation with the same
+    name, unless the statement qualifies the name with ``pg_catalog``.
     """
     contents = Contents(database, databases, tables, users, view)
     measurements = {table.name for table in tables if table.schema in view.schemas}

@@ -1,4 +1,4 @@
-"""The tokens of a statement with all that stands between them, so that it can be written again."""
+"""Tokenizes a statement and preserves whitespace and comments, so that its text can be reconstructed."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ _KINDS = {Kind.WORD: "name", Kind.NAME: "name", Kind.STRING: "string"}
 
 
 class Token(msgspec.Struct, frozen=True):
-    """``space``: blanks and comments before it. ``kind``: ``string``, ``name`` or ``other``. The last one is empty."""
+    """A token with the whitespace and comments (``space``) that precede it.
+
+    ``kind`` is ``string``, ``name`` or ``other``. The last token of a statement has an empty ``text``.
+    """
 
     space: str
     text: str
@@ -22,14 +25,17 @@ class Token(msgspec.Struct, frozen=True):
 
     @property
     def name(self) -> str:
-        """The name that it is, as PostgreSQL compares names; empty for a token that is none."""
+        """The identifier, unquoted or lowercased as in PostgreSQL, or an empty string for other tokens."""
         if self.kind != "name":
             return ""
         return self.text[1:-1].replace('""', '"') if self.text.startswith('"') else self.text.lower()
 
 
 def tokens_of(text: str) -> Iterator[Token]:
-    """All tokens; their spaces and texts one after another are ``text``. What has no end is one string."""
+    """Yield tokens whose ``space`` and ``text`` concatenate to the original statement.
+
+    An unterminated string or comment, with everything after it, becomes a single string token.
+    """
     place, symbol = 0, Token("", "", "other")
     try:
         for found in tokens(text, 0, len(text)):
@@ -53,7 +59,7 @@ def tokens_of(text: str) -> Iterator[Token]:
 
 
 def _are_one(first: Token, second: Token) -> bool:
-    """Whether two symbols are one operator, such as ``::`` and ``!~``."""
+    """Return True if two adjacent symbols form one operator, such as ``::`` or ``!~``."""
     if second.space or first.kind != "other" or second.kind != "other":
         return False
     return first.text == second.text == ":" or (

@@ -1,4 +1,4 @@
-"""Writes statements about PostgreSQL's catalogs as DuckDB reads them."""
+"""Translates queries on PostgreSQL's catalogs into SQL that DuckDB can run."""
 
 from __future__ import annotations
 
@@ -31,32 +31,32 @@ _LISTS = {
         "WHERE schemaname = ANY(current_schemas(false)) ORDER BY name"
     ),
 }
-"""Statements of DuckDB, which knows only the tables that another statement has named."""
+"""Replacements for DuckDB's SHOW statements, which would list only the tables that are already registered."""
 _SHOW = re.compile(rf"\s*SHOW\s+({'|'.join(_LISTS)})\s*(?:;\s*)?", re.IGNORECASE)
 _ARRAY_LITERAL = r"['$]\s*\{"
 _IS_CATALOG = re2.compile(
     rf'(?i)\b(?:pg_|(?:{_WORDS})\b|(?:{_CALLS})"?\s*(?:\(|/\*|--))|{_SHOW.pattern}|{_ARRAY_LITERAL}'
 )
-"""Every statement is searched for it, which takes the other library ten times as long."""
+"""Compiled with RE2, because every statement is searched and ``re`` takes ten times as long."""
 _AFTER_COLUMNS = frozenset(
     (
         *("except", "fetch", "from", "group", "having", "intersect", "into"),
         *("limit", "offset", "order", "qualify", "union", "where", "window"),
     )
 )
-"""Words that end the list of a SELECT."""
+"""The keywords that end a select list."""
 _LOOKUP_NAMES = re.compile(r"\bdsdb_\w+_(?:names|oids)\b|\bdsdb_settings\b")
 
 
 class Translation(msgspec.Struct, frozen=True):
-    """``text``: for DuckDB. ``relations``: what it names, for ``relations()``."""
+    """A statement translated for DuckDB, and the names of the catalog relations that it references."""
 
     text: str
     relations: frozenset[str]
 
     @property
     def needs_tables(self) -> bool:
-        """Whether ``relations()`` has to know the tables of the database."""
+        """Whether ``relations()`` needs the list of tables in the database."""
         # A measurement can hide a relation without rows, such as pg_stat_activity, unless the schema is written.
         return any(
             name.rpartition(".")[2] in OF_TABLES or ("." not in name and name not in FIXED and name not in OF_SESSION)
@@ -65,19 +65,19 @@ class Translation(msgspec.Struct, frozen=True):
 
 
 def is_catalog_statement(text: str) -> bool:
-    """Whether a statement may concern PostgreSQL's catalogs, so that it has to be translated."""
+    """Return True if a statement may use PostgreSQL's catalogs and therefore needs to be translated."""
     return _IS_CATALOG.search(text) is not None
 
 
 def translate(text: str, database: str, user: str, view: SessionView = DEFAULT_VIEW) -> Translation:
-    """The statement as DuckDB can run it, for a client that uses ``database`` as ``user``. Raises SqlError."""
+    """Translate a statement for DuckDB, given the client's database and user. Raises SqlError."""
     if show := _SHOW.fullmatch(text):
         text = _LISTS[show[1].lower()]
     return _Translator(rewrite_arrays(text), database, user, view).run()
 
 
 class _Translator:
-    """Goes through the tokens once, and changes what it has written when an expression ends."""
+    """Translates in a single pass over the tokens, rewriting each expression when it ends."""
 
     def __init__(self, text: str, database: str, user: str, view: SessionView) -> None:
         self._tokens = list(tokens_of(text))
@@ -86,11 +86,11 @@ class _Translator:
         self._pieces = Pieces()
         self._pattern: tuple[int, int] | None = None
         self._columns: list[int | None] = [None]
-        """In each open bracket the place of the column that a SELECT lists now; None outside of such lists."""
+        """For each open bracket, the index where the current select-list item starts, or None outside a select list."""
         self._relations: set[str] = set()
         self._text = text
         self._has_postgres = False
-        """Whether the statement has something that DuckDB alone would not understand."""
+        """Whether the statement uses PostgreSQL features that DuckDB does not support without translation."""
         self._database = database
         self._view = view
         self._words = dict.fromkeys(_USER_WORDS, string_literal(user)) | {
@@ -114,7 +114,7 @@ class _Translator:
         return self._tokens[min(self._at + ahead, len(self._tokens) - 1)]
 
     def _path(self) -> list[str]:
-        """Read a name with its parts."""
+        """Consume a possibly qualified name and return its parts."""
         path = [self._peek().name]
         self._at += 1
         while self._peek().text == "." and self._peek(1).kind == "name":
@@ -142,18 +142,18 @@ class _Translator:
         if schema:
             self._has_postgres = True
             self._pieces.write(first, ".".join(map(quoted, path)))
-        elif len(path) > 1 and path[-1] == "tableoid":  # which pg_description repeats, and that is empty
+        elif len(path) > 1 and path[-1] == "tableoid":  # pg_description, which this is joined with, is empty
             self._pieces.write(first, "0")
         else:
             start = len(self._pieces)
             for token in self._tokens[begin : self._at]:
                 self._pieces.write(token, start=start)
         if path[-1] == "typtype" and (self._peek().name, self._peek(1).name) == ("as", "kind"):
-            # asyncpg compares it with bytes, because PostgreSQL has a type of one byte.
+            # asyncpg compares the value with bytes, because the column has the one-byte type "char" in PostgreSQL.
             self._pieces.replace(self._pieces.operand, f"{self._pieces.text_from(self._pieces.operand)}::BLOB")
 
     def _keyword(self, word: str, token: Token) -> bool:
-        """Write what a word stands for; whether it is such a word."""
+        """Translate ``word`` if it is a keyword that needs special handling, and return True if it was written."""
         following = self._peek()
         if word == "operator" and following.text == "(":  # OPERATOR(pg_catalog.~)
             while self._peek(1).text not in (")", ""):
@@ -168,7 +168,7 @@ class _Translator:
             self._end_column()
             self._columns[-1] = None
             return False
-        elif word == "collate":  # COLLATE pg_catalog.default; other collations stay
+        elif word == "collate":  # drop COLLATE pg_catalog.default; keep other collations
             begin = self._at
             if following.kind != "name" or self._path()[-1] != "default":
                 self._at = begin
@@ -187,7 +187,7 @@ class _Translator:
         return True
 
     def _end_pattern(self) -> None:
-        """After the pattern of LIKE: a backslash in it makes ``_`` and ``%`` ordinary letters, in DuckDB on request."""
+        """Append ESCAPE after a LIKE pattern, because DuckDB does not treat backslash as an escape by default."""
         if self._pattern is None or self._pattern >= (len(self._pieces), 0):
             return
         following = self._peek()
@@ -198,7 +198,7 @@ class _Translator:
                 self._pieces.write(Token(" ", "ESCAPE '\\'", "other"))
 
     def _end_column(self) -> None:
-        """After a column that a SELECT lists: programs look for it by the name that PostgreSQL gives it."""
+        """Finish a select-list item by adding PostgreSQL's column name as an alias, because clients rely on it."""
         if self._columns[-1] != self._pieces.operand or self._pieces.operand == len(self._pieces):
             return
         operand = self._pieces.text_from(self._pieces.operand)
@@ -240,10 +240,10 @@ class _Translator:
         elif bracket.function == "format":
             pieces.replace(pieces.operand, formatted(pieces.arguments(bracket)))
         elif bracket.function in FUNCTIONS:
-            with contextlib.suppress(IndexError):  # DuckDB says that an argument is missing
+            with contextlib.suppress(IndexError):  # DuckDB will report the missing argument
                 pieces.replace(pieces.operand, call(bracket.function, pieces.arguments(bracket)))
         elif bracket.function == "generate_series" and self._columns[-1] is not None:
-            # In a list of columns it makes a row for each number; in DuckDB one list.
+            # In a select list, PostgreSQL returns one row per number, whereas DuckDB returns a single list.
             pieces.replace(pieces.operand, f"unnest({pieces.text_from(pieces.operand)})")
         elif bracket.function == "string_to_array":
             self._make_table()
@@ -252,19 +252,22 @@ class _Translator:
         elif bracket.word in ("any", "all", "some"):
             column, *_, parameter, _ = pieces.last(6)
             if len(pieces) - bracket.place == 3 and parameter.startswith("$"):
-                # PostgreSQL knows what such a parameter is from the column on the left.
+                # PostgreSQL infers the type of such a parameter from the column on the left.
                 kind = TYPES.get(column_types().get(column.strip('"'), ""), "VARCHAR")
                 pieces.replace(bracket.place, f"({parameter}::{kind}[])")
 
     def _make_table(self) -> None:
-        """``FROM string_to_array(…) AS parts``: in PostgreSQL every function stands for a table with one column."""
+        """Rewrite ``FROM string_to_array(…) AS parts`` as a subquery.
+
+        PostgreSQL treats a scalar function in FROM as a table with one column; DuckDB does not.
+        """
         alias = self._peek(1).name if self._peek().name == "as" else self._peek().name
         if alias and alias not in KEYWORDS:
             text = self._pieces.text_from(self._pieces.operand)
             self._pieces.replace(self._pieces.operand, f"(SELECT {text} AS {quoted(alias)})")
 
     def _type(self) -> str:
-        """Read a type's name without its schema, and the brackets of an array."""
+        """Consume a type name and return it without its schema, but with any array brackets."""
         name = self._path()[-1] if self._peek().kind == "name" else ""
         while name and self._peek().text == "[" and self._peek(1).text == "]":
             name += "[]"
@@ -272,7 +275,7 @@ class _Translator:
         return name
 
     def _next_type(self) -> str:
-        """The type to which ``::`` turns what has just been read; it is read again later."""
+        """Return the target type of a following ``::`` cast without consuming it, or an empty string."""
         begin, name = self._at, ""
         if self._peek().text == "::":
             self._at += 1
@@ -281,7 +284,7 @@ class _Translator:
         return name
 
     def _cast_function(self) -> bool:
-        """``CAST(expression AS type)``, from after the word AS; False for a type that DuckDB knows."""
+        """Translate the rest of ``CAST(expression AS type)`` after AS. Return False if DuckDB supports the type."""
         begin, kind = self._at, self._type()
         if self._peek().text != ")" or kind.rstrip("[]") not in (*NAMES_OF, *TYPES):
             self._at = begin
@@ -295,7 +298,7 @@ class _Translator:
         return True
 
     def _cast(self, start: int, kind: str) -> None:
-        """Give the expression from ``start`` another type."""
+        """Rewrite the expression that starts at index ``start`` as a cast to the type ``kind``."""
         operand = self._pieces.text_from(start)
         column = re.fullmatch(r"(?:[^\W\d][\w$]*\.)*([^\W\d][\w$]*)", operand.strip("()"))
         name = column[1] if column else self._pieces.name or kind
@@ -316,11 +319,11 @@ class _Translator:
 
     @staticmethod
     def _is_function(operand: str) -> bool:
-        """Whether an expression is a column with the numbers of functions, which are shown by their names."""
+        """Return True if an expression is a ``regproc`` column, whose OIDs are displayed as function names."""
         return column_types().get(operand.rpartition(".")[2]) == "regproc"
 
     def _looked_up(self, kind: str, operand: str) -> str:
-        """Cast to a type whose values are numbers and look like names: a text to its number, a number to its name."""
+        """Return a cast to an OID alias type such as ``regclass``: a string becomes an OID, and an OID a name."""
         names, oids = NAMES_OF[kind]
         following = self._next_type()
         if operand.startswith(("'", "$")):

@@ -1,4 +1,4 @@
-"""Types of PostgreSQL: their numbers, names and what they are in Arrow."""
+"""PostgreSQL types: their OIDs, their names and their Arrow equivalents."""
 
 from __future__ import annotations
 
@@ -31,7 +31,11 @@ _ARROW = {
 
 
 class PostgresType(msgspec.Struct, frozen=True):
-    """``category`` and ``kind`` as in ``pg_type``; ``title``: its name for people; ``element``: 0 for no array."""
+    """A PostgreSQL type.
+
+    ``category`` and ``kind`` are ``typcategory`` and ``typtype`` of ``pg_type``. ``title`` is the display name.
+    ``element`` is the OID of an array's element type, or 0 if the type is not an array.
+    """
 
     oid: int
     name: str
@@ -47,7 +51,7 @@ class PostgresType(msgspec.Struct, frozen=True):
 
 @functools.cache
 def postgres_types() -> dict[str, PostgresType]:
-    """All types by name; an array's name has an underscore in front."""
+    """Return all types by name. The name of an array type starts with an underscore."""
     found = {}
     for line in resources.files(__package__).joinpath("types.txt").read_text().splitlines():
         oid, name, array, length, category, kind, collation, receive, title = line.split(" ", 8)
@@ -62,21 +66,21 @@ def postgres_types() -> dict[str, PostgresType]:
 
 @functools.cache
 def type_functions() -> dict[str, int]:
-    """The functions that read and write values, with their numbers."""
+    """Return the OID of each type input and output function, by name."""
     receiving = {one.receive for one in postgres_types().values()} - {"-"}
     names = sorted(name.replace("recv", verb) for name in receiving for verb in ("in", "out", "recv", "send"))
     return {"-": 0} | {name: number for number, name in enumerate(names, _FIRST_FUNCTION_OID)}
 
 
 def arrow_type(name: str) -> Any:
-    """How a column of this type in a catalog is given to DuckDB; a text where nothing fits better."""
+    """Return the Arrow type for a catalog column of the named PostgreSQL type. The default is string."""
     if name.startswith("_"):
         return pa.list_(arrow_type(name[1:]))
     return _ARROW.get(name, pa.string())
 
 
 def postgres_type(arrow: Any) -> PostgresType:
-    """The type of a column that has this Arrow type."""
+    """Return the PostgreSQL type that represents an Arrow type."""
     return postgres_types()[_name_of(arrow)]
 
 
@@ -103,7 +107,7 @@ def _name_of(arrow: Any) -> str:
 
 
 _NESTED = "json"
-"""What values have that have others in them, unless they are lists of plain ones."""
+"""The PostgreSQL type of all nested values except lists of scalars."""
 _NAMES = {
     pa.bool_(): "bool",
     pa.int8(): "int2",

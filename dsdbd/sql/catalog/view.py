@@ -17,7 +17,10 @@ _BUILT_IN = (PUBLIC, PG_CATALOG, INFORMATION_SCHEMA, "system")
 
 
 class SessionView(msgspec.Struct, frozen=True):
-    """``schemas`` are the schemas of the search path that exist, in order. ``settings`` has every setting."""
+    """The session state that the catalogs show.
+
+    ``schemas`` lists the existing schemas of the search path, in order. ``settings`` holds the value of every setting.
+    """
 
     schemas: tuple[str, ...] = (PUBLIC,)
     settings: Mapping[str, str] = msgspec.field(default_factory=lambda: SETTINGS)
@@ -25,7 +28,7 @@ class SessionView(msgspec.Struct, frozen=True):
 
     @property
     def searched(self) -> tuple[str, ...]:
-        """The same schemas, including ``pg_catalog``, which is always searched."""
+        """The schemas of the search path plus ``pg_catalog``, which is always searched."""
         return self.schemas if PG_CATALOG in self.schemas else (PG_CATALOG, *self.schemas)
 
 

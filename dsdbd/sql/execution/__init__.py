@@ -1,1 +1,1 @@
-"""The daemon's side of an SQL statement: it manages the worker processes, resolves table names and scans for them."""
+"""The daemon's side of SQL execution: manages worker processes, resolves table names and runs scans."""

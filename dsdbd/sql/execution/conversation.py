@@ -1,4 +1,4 @@
-"""Conversation: the daemon's side of the exchange with a worker for one statement."""
+"""The daemon's side of the message exchange with a SQL worker during one statement."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _INTERNAL_ERROR = "internal error; the daemon's log has the details"
 
 
 class Conversation:
-    """Serves the worker's requests while it waits for the result. Its methods block, so call them from a thread."""
+    """Serves a SQL worker's requests until the result arrives. Methods block, so call them from a thread."""
 
     def __init__(self, worker: WorkerProcess, lookup: TableLookup, reads: Reads) -> None:
         self._worker = worker

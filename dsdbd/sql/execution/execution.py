@@ -1,4 +1,4 @@
-"""Execution: one statement on one worker. It enforces the memory limit and frees the slot of a paused client."""
+"""Runs one statement on one worker, enforces its memory limit and frees the slot of a paused client."""
 
 from __future__ import annotations
 
@@ -35,7 +35,10 @@ _PAUSED = (
 
 
 class Execution:
-    """Use it on the event loop. ``spools`` contains the spools of all statements, which share one size limit."""
+    """A running SQL statement. Use it only on the event loop.
+
+    ``spools`` contains the result spools of all statements, which share one size limit.
+    """
 
     def __init__(
         self,
@@ -54,7 +57,7 @@ class Execution:
         self._spools = spools
         self._loop = asyncio.get_running_loop()
         self._work: asyncio.Future[Any] | None = None
-        """The call that is running in a thread. It may outlive the client."""
+        """The call that is running in a thread. The call may continue after the client has disconnected."""
         self._has_worker = True
         self.on_freed: Callable[[], None] = lambda: None
         """Called when the statement frees its slot. The client may still be reading buffered rows."""
@@ -90,7 +93,7 @@ class Execution:
         return payload
 
     def close(self) -> None:
-        """Free the slot immediately, and everything else as soon as no thread uses it."""
+        """Free the slot immediately, and the remaining resources as soon as no thread uses them."""
         if self._has_worker or self._spool:
             self._cancelled.cancel("the client left")
         self._free_worker()
@@ -115,7 +118,7 @@ class Execution:
             self._free_worker()
 
     async def _wait(self, work: asyncio.Future[_Result]) -> _Result:
-        """Wait for a thread. Cancellation ends the wait, but not the thread."""
+        """Wait for a call that runs in a thread. Cancellation interrupts the wait, but not the call."""
         try:
             return await self._cancelled.guard(asyncio.shield(work))
         except (DSDBError, OSError):

@@ -1,4 +1,4 @@
-"""TableLookup: finds the tables that a statement references, and checks that the user may read them."""
+"""Finds the tables that a statement references, and checks that the user may read them."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class TableLookup:
-    """Serves one statement. Its methods block, so call them from a thread."""
+    """Resolves table names for one statement. Methods block, so call them from a thread."""
 
     def __init__(self, state: MetaState, session: SqlSession, reads: Reads, system: system_tables.SystemTables) -> None:
         self._state = state

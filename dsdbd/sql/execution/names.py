@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 DEFAULT_SCHEMA = "public"
 """The schema of a database's default retention policy."""
 SYSTEM_SCHEMA = "system"
-"""The schema of DSDB's own tables."""
+"""The schema of DSDB's system tables."""
 
 
 class Place(msgspec.Struct, frozen=True):
@@ -35,7 +35,10 @@ def default_schema(state: MetaState, database: str) -> str:
 
 
 def places_of(state: MetaState, session: SqlSession, qualifier: Sequence[str]) -> list[Place]:
-    """Return the places to search, in order, for a table name with this prefix. Raises SqlError if it is ambiguous."""
+    """Return the locations to search, in order, for a table name with this qualifier.
+
+    Raises SqlError if the qualifier is ambiguous.
+    """
     match qualifier:
         case []:
             schemas = session.search_path or [default_schema(state, session.database)]
@@ -54,7 +57,7 @@ def places_of(state: MetaState, session: SqlSession, qualifier: Sequence[str]) -
 
 
 def qualifiers_of(state: MetaState, place: Place) -> tuple[tuple[str, ...], ...]:
-    """Return every prefix that identifies a place."""
+    """Return every qualifier that refers to the given retention policy or system schema."""
     schemas = [place.policy or SYSTEM_SCHEMA]
     if place.policy and place.policy == state.databases[place.database].default_rp:
         schemas.append(default_schema(state, place.database))
@@ -62,9 +65,9 @@ def qualifiers_of(state: MetaState, place: Place) -> tuple[tuple[str, ...], ...]
 
 
 def stored_name(written: str, names: Collection[str]) -> str | None:
-    """Return the name that is spelled exactly as written, or else the only name that differs in case.
+    """Return the name in ``names`` that equals ``written``, or the only case-insensitive match, or None.
 
-    Raises SqlError if several names differ in case.
+    Raises SqlError if there is no exact match and several names match case-insensitively.
     """
     if written in names:
         return written
@@ -82,7 +85,7 @@ def _database(state: MetaState, session: SqlSession, written: str) -> str:
 
 
 def _in_schema(state: MetaState, database: str, schema: str) -> list[Place]:
-    """Return the places for a schema name. There are two if a retention policy is called ``system``."""
+    """Return the locations that a schema name refers to: two if a retention policy is called ``system``."""
     places = [Place(database, "")] if schema.lower() == SYSTEM_SCHEMA else []
     owner = state.databases.get(database)
     if owner is not None:

@@ -1,4 +1,4 @@
-"""Reads: the schemas, rows and aggregates that the daemon reads for one SQL statement."""
+"""Reads schemas, rows and aggregates in the daemon on behalf of one SQL statement."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _SMALL_SLICE_VALUES = 16_384
 
 
 class Reads:
-    """The reads of one statement. Create it on the event loop; its methods block, so call them from a thread."""
+    """Performs the reads of one statement. Create it on the event loop, but call its blocking methods in a thread."""
 
     def __init__(self, rows: RowReader, shards: Collection[int]) -> None:
         self._rows = rows
@@ -37,7 +37,10 @@ class Reads:
         self._extents: dict[tuple[str, str, str], Sequence[Extent]] = {}
 
     def begin_result(self) -> str:
-        """Note that the client gets no further warnings. Return the warning about stale replicas; usually empty."""
+        """Mark the response as started, and return the stale-replica warning, which is usually empty.
+
+        The client cannot receive further warnings after this call.
+        """
         self._options.answer_begun = True
         return self._options.message()
 
@@ -57,13 +60,16 @@ class Reads:
         return cancellation
 
     def wait(self, work: Coroutine[Any, Any, _Result]) -> _Result:
-        """The result of work on the event loop."""
+        """Run a coroutine on the event loop, block until it finishes, and return its result."""
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()
 
     def schemas(
         self, database: str, policy: str, names: Sequence[str], patterns: Sequence[str] = ()
     ) -> dict[str, MeasurementSchema]:
-        """Fields and tags of the measurements with these names or RE2 patterns. Raises NotFound, ShardUnavailable."""
+        """Return the fields and tags of the measurements that match these names or RE2 patterns.
+
+        Raises NotFound or ShardUnavailable.
+        """
         found = self._rows.schemas_locally(database, policy, names, patterns)
         if found is None:
             found = self.wait(self._rows.schemas(database, policy, names, patterns, self._cancellation()))

@@ -1,4 +1,4 @@
-"""Slots: limits the number of running statements, and serves waiting clients in turn."""
+"""Limits the number of running statements, and serves waiting clients round-robin."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Slots:
             cancelled.check()
         except BaseException:
             if not turn.cancelled():
-                self.release()  # the client left at the moment when its turn came
+                self.release()  # the wait was cancelled just as the slot was granted
             elif turn in (queue := self._queues.get(client, deque())):
                 queue.remove(turn)
                 if not queue:

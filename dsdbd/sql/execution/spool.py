@@ -1,4 +1,4 @@
-"""Spool: a temporary file with result rows that a paused client has not read yet."""
+"""A temporary file for result rows that a paused client has not read yet."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class Spool:
-    """A queue of payloads in a file without a name. Its methods block and raise OSError; call one at a time."""
+    """A queue of payloads in an anonymous file. Methods block, may raise OSError and are not thread-safe."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory

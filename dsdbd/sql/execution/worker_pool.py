@@ -1,4 +1,4 @@
-"""WorkerPool: lends worker processes to statements, at most ``[sql] max-concurrent-queries`` at a time."""
+"""Leases worker processes to statements, at most ``[sql] max-concurrent-queries`` at a time."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class _Idle(msgspec.Struct, frozen=True):
 
 
 class Lease(msgspec.Struct, frozen=True):
-    """A slot and its worker. Call either ``release`` or ``discard``, once."""
+    """An execution slot and its worker process. Call either ``release`` or ``discard`` exactly once."""
 
     pool: WorkerPool
     worker: WorkerProcess
@@ -54,7 +54,7 @@ class Lease(msgspec.Struct, frozen=True):
 
 
 class WorkerPool:
-    """Starts workers on demand and releases them when they are idle. Use it on the event loop."""
+    """Starts workers on demand and stops them after an idle timeout. Use it only on the event loop."""
 
     def __init__(
         self, config: Callable[[], Config], budget: MemoryBudget, idle_timeout_s: float = IDLE_TIMEOUT_S
@@ -65,7 +65,7 @@ class WorkerPool:
         self.slots = Slots(slot_count(config(), budget))
         self._setups = WorkerSetups(budget)
         self._configs: dict[WorkerProcess, Config] = {}
-        """The configuration with which each living worker was started."""
+        """The configuration with which each running worker was started."""
         self._idle: list[_Idle] = []
         self._is_closed = False
         self._loop = asyncio.get_running_loop()

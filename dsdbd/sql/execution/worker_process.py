@@ -1,4 +1,4 @@
-"""WorkerProcess: one SQL worker, as the daemon starts, monitors and kills it."""
+"""Starts, monitors and kills one SQL worker process."""
 
 from __future__ import annotations
 
@@ -30,10 +30,11 @@ _STARTUP_TIMEOUT_S = 60.0
 
 
 class WorkerProcess:
-    """Starts the process. Create it on the event loop, because the kernel kills a worker when its parent thread exits.
+    """The daemon's handle to a SQL worker process. The constructor starts the process.
 
-    ``hidden`` lists the files and directories that the worker must not open. ``on_start`` is called from a
-    thread with the outcome of the startup.
+    Create it on the event loop, because the kernel kills a worker when its parent thread exits. ``hidden`` lists the
+    files and directories that the worker must not open. ``on_start`` is called from a thread with the outcome of the
+    startup.
     """
 
     def __init__(
@@ -91,7 +92,7 @@ class WorkerProcess:
             raise self._crash(error) from error
 
     def used_bytes(self) -> int:
-        """Return the memory of the process."""
+        """Return the private memory usage of the process."""
         return private_memory_bytes(self._process.pid)
 
     def grown_bytes(self) -> int:

@@ -1,4 +1,4 @@
-"""WorkerSetups: derives the limits, the temporary directory and the functions of new workers from the configuration."""
+"""Derives the limits, temporary directory and user-defined functions of new workers from the configuration."""
 
 from __future__ import annotations
 
@@ -25,14 +25,18 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("sql")
 WORKER_BYTES = 56 << 20
-"""The memory of an idle worker."""
+"""The memory usage of an idle worker."""
 _MIN_STATEMENT_BYTES = 32 << 20
 _MIN_BYTES_PER_THREAD = 64 << 20
 _FILE_VARIABLES = (FILE_VARIABLE, "CREDENTIALS_DIRECTORY", "AWS_SHARED_CREDENTIALS_FILE")
 
 
 class WorkerSetups:
-    """Reads ``[sql] functions-file`` once for each configuration, and retains the last version that loaded."""
+    """Builds the Setup message for each new worker.
+
+    ``[sql] functions-file`` is read once per configuration, and the last version that loaded successfully is retained
+    as a fallback.
+    """
 
     def __init__(self, budget: MemoryBudget) -> None:
         self._budget = budget
@@ -43,7 +47,7 @@ class WorkerSetups:
         self._logged: set[object] = set()
 
     def next_setup(self, config: Config) -> Setup:
-        """Return the setup of a new worker."""
+        """Return the Setup message for a new worker."""
         root = temp_root(config)
         if self._config is None:
             shutil.rmtree(root, ignore_errors=True)  # left behind if the daemon was killed
@@ -54,7 +58,7 @@ class WorkerSetups:
         return Setup(_limits(config, self._budget), str(temp_dir), tuple(one for one in versions if one is not None))
 
     def note_ready(self, setup: Setup, ready: Ready) -> None:
-        """Record whether a worker could load the functions, and log each problem once."""
+        """Record whether a worker could load the user-defined functions, and log each problem once."""
         if ready.sandbox_problem and ready.sandbox_problem not in self._logged:
             self._logged.add(ready.sandbox_problem)
             log.warning("the kernel does not restrict the file access of SQL workers", reason=ready.sandbox_problem)
@@ -114,7 +118,7 @@ def _limits(config: Config, budget: MemoryBudget) -> InstanceLimits:
     sql, slots = config.sql, slot_count(config, budget)
     fitting_bytes = max(budget.limit_bytes(Share.SQL) // slots - WORKER_BYTES, _MIN_STATEMENT_BYTES)
     share_bytes = min(sql.max_memory_bytes // slots, fitting_bytes)
-    # Half of the free space is left for points.
+    # Reserve half of the free disk space for stored data.
     total_temp_bytes = min(sql.max_temp_size_bytes, space_of(temp_root(config)).free // 2)
     return InstanceLimits(
         memory_bytes=share_bytes,

@@ -135,7 +135,10 @@ def clock_microseconds(text: str) -> int:
 
 
 def _quantity(whole: int, fraction: float, unit: str) -> Interval:
-    """Return a number of units. A fraction of years is rounded to months; other fractions become smaller units."""
+    """Return an interval of ``whole + fraction`` units.
+
+    A fraction of a year is rounded to months; other fractions are carried into smaller units.
+    """
     if unit in _MONTHS:
         return Interval(whole * _MONTHS[unit] + round(fraction * (_MONTHS[unit] // 12) * 12))
     if unit in _MICROSECONDS:
@@ -147,5 +150,5 @@ def _quantity(whole: int, fraction: float, unit: str) -> Interval:
 
 
 def _nearest(value: float) -> int:
-    """Round to the nearest integer, and a tie toward zero."""
+    """Round to the nearest integer, with ties rounded toward zero."""
     return int(value) + round(value - int(value))

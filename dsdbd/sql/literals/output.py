@@ -1,4 +1,4 @@
-"""Writes single values as PostgreSQL prints them."""
+"""Formats individual values as PostgreSQL prints them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dsdbd.sql.literals.intervals import SECOND_US
 
 
 def interval_text(months: int, days: int, time_us: int) -> str:
-    """Return an interval, such as ``1 year 2 mons -3 days +04:05:06``."""
+    """Format an interval, for example as ``1 year 2 mons -3 days +04:05:06``."""
     years, months = int(months / 12), int(math.fmod(months, 12))
     words: list[str] = []
     for count, unit in ((years, "year"), (months, "mon"), (days, "day")):
@@ -24,7 +24,7 @@ def interval_text(months: int, days: int, time_us: int) -> str:
 
 
 def float_text(value: float) -> str:
-    """Return the shortest string that is read as the same number; it has an exponent from 1e15 on."""
+    """Return the shortest string that round-trips to ``value``, with an exponent from 1e15 upward."""
     if not math.isfinite(value):
         return "NaN" if math.isnan(value) else "Infinity" if value > 0 else "-Infinity"
     text = repr(value)

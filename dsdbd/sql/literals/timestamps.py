@@ -91,7 +91,7 @@ def parse_time(text: str, context: Context) -> int:
 
 
 def date_text(days: int) -> str:
-    """Return a number of days since 1970 as a date literal of DuckDB."""
+    """Format a number of days since 1970 as a DuckDB date literal."""
     cycles, rest = divmod(days, _CYCLE_DAYS)
     day = _EPOCH + timedelta(days=rest)
     year = day.year + cycles * _CYCLE_YEARS
@@ -109,18 +109,18 @@ def _timestamp_fields(text: str, context: Context) -> _Fields:
 
 
 class _Fields:
-    """The fields of one literal."""
+    """The parsed fields of one date or time literal."""
 
     def __init__(self, text: str, context: Context, *, is_time: bool = False) -> None:
         self._context = context
         self._is_time = is_time
         self._has_month_name = False
         self._words: dict[str, str] = {}
-        """The era, the half of the day and the zone."""
+        """The era (AD or BC), the AM or PM marker, and the time zone."""
         self.parts: dict[str, str] = {}
         """The digits of the year, the month and the day."""
         self._days: int | None = None
-        """A date that was not given as a year, a month and a day."""
+        """The date in days since 1970, if it was not specified as a year, a month and a day."""
         self.clock_us: int | None = None
         text, start = text.lower(), 0
         while start < len(text):
@@ -172,7 +172,7 @@ class _Fields:
             self._add_compact_time(field["compact"])
         elif field["date"]:
             if field["date"].islower() and field.string[field.end("date") :][:1].isalpha():
-                raise ValueError(field[0])  # PostgreSQL takes the letters for a part of the date
+                raise ValueError(field[0])  # PostgreSQL treats the letters as part of the date
             self._add_date(field["date"].split(field["separator"]))
         elif field["ordinal"]:
             if not 1 <= int(field["ordinal"]) <= 366 or not int(field["year"]):
@@ -200,7 +200,7 @@ class _Fields:
         if self._is_time or self._days is not None or len(self.parts) == 3:
             self._add_compact_time(digits)
         elif is_before_dash:
-            raise ValueError(digits)  # PostgreSQL takes the dash for a date separator, not for a sign
+            raise ValueError(digits)  # PostgreSQL treats the dash as a date separator, not as a sign
         elif len(digits) >= 6 and digits.isdigit() and not self.parts:
             self.parts = {"y": digits[:-4], "m": digits[-4:-2], "d": digits[-2:]}
         elif len(digits) < 6:

@@ -16,14 +16,14 @@ MAX_LITERAL_CHARS = 256
 """PostgreSQL also rejects longer dates, times and intervals."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _PYTHON_DAYS = range(-719_162, 2_932_897)
-"""The years 1 to 9999."""
+"""The years 1 to 9999, in days since 1970: the range of Python's dates."""
 _MIN_DAYS = -2_440_588
-"""4714-11-24 BC, the first date of PostgreSQL."""
+"""4714-11-24 BC, the earliest date that PostgreSQL supports."""
 _MAX_DATE_DAYS, _MAX_TIMESTAMP_DAYS = 2_145_042_905, 106_751_990
 
 
 class TypedText(msgspec.Struct, frozen=True):
-    """A value that Python's types cannot represent, as a type name and a literal of DuckDB."""
+    """A value that Python's types cannot represent, as a type name and a DuckDB literal."""
 
     type: str
     text: str
@@ -62,7 +62,10 @@ def duckdb_text(value: Temporal) -> str:
 
 
 def interval_value(interval: Interval) -> timedelta | TypedText:
-    """Return an interval. A timedelta has no months, and would turn 24 hours into a day, which can be 23 or 25."""
+    """Convert an interval to a timedelta if that is lossless, and otherwise to a TypedText.
+
+    A timedelta has no months, and would turn 24 hours into a day, which can last 23 or 25 hours.
+    """
     months, days, time_us = interval
     if not months and 0 <= time_us < DAY_US and abs(days) <= timedelta.max.days:
         return timedelta(days=days, microseconds=time_us)

@@ -45,7 +45,7 @@ def zone_offset_s(name: str, local: datetime) -> int:
 
 
 def named_zone(name: str) -> ZoneInfo:
-    """Return a zone by its name in any case. Raises ValueError, also for the names that only DuckDB knows."""
+    """Look up a time zone by name, ignoring case. Raises ValueError, even for names that DuckDB accepts."""
     try:
         return ZoneInfo(name)
     except (KeyError, OSError, ValueError):

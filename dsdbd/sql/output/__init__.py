@@ -1,4 +1,4 @@
-"""Answers as bytes for programs: ``documents`` has the formats, ``batch_texts`` writes rows as text. Pure."""
+"""Serializes SQL results: ``documents`` implements the formats, and ``batch_texts`` formats rows. Pure."""
 
 from dsdbd.sql.output.documents import DOCUMENTS, SpreadsheetTable, TableDocument
 

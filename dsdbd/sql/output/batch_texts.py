@@ -1,8 +1,8 @@
-"""Rows of Arrow record batches as text: JSON arrays, JSON objects or lines of CSV.
+"""Formats the rows of Arrow record batches as JSON arrays, JSON objects or CSV lines.
 
-Whole columns become text a few thousand rows at a time. The four types of fields and times are written as in other
-answers, for JSON arrays by their compiled writer; types that only SQL has are made from the text of Arrow, or value by
-value.
+Columns are converted a few thousand rows at a time. Timestamps and the four field types are formatted as in InfluxQL
+responses; JSON arrays use the same compiled writer. Types that exist only in SQL are cast to strings by Arrow or
+converted one value at a time.
 """
 
 from __future__ import annotations
@@ -41,9 +41,10 @@ _TIME_WIDTH = 40
 
 
 class RowForm(msgspec.Struct, frozen=True):
-    """``before``: the text before each cell of a row; ``after``: that after the last.
+    """The text layout of a row.
 
-    Times are numbers of ``unit_ns``, or with 0 RFC 3339 in the time zone of their column.
+    ``before`` holds the bytes that precede each cell, and ``after`` follows the last cell. Timestamps are written as
+    integers in units of ``unit_ns``, or, if ``unit_ns`` is 0, as RFC 3339 in the time zone of their column.
     """
 
     cells: CellStyle
@@ -53,7 +54,7 @@ class RowForm(msgspec.Struct, frozen=True):
 
 
 def batch_texts(batch: Any, form: RowForm) -> Iterator[bytes]:
-    """The rows of a record batch in pieces, each of which takes a few milliseconds."""
+    """Yield the rows of a record batch as text, in chunks that each take a few milliseconds to format."""
     columns = [_cells_of(array, form) for array in batch.columns]
     start = 0
     while start < len(batch):
@@ -66,9 +67,9 @@ def batch_texts(batch: Any, form: RowForm) -> Iterator[bytes]:
 
 
 def json_arrays(batch: Any, unit_ns: int) -> Iterator[bytes] | None:
-    """The rows as JSON arrays, each on a line of its own; None where the compiled writer cannot write a type.
+    """Return chunks of JSON arrays, one row per line, or None if the compiled writer cannot be used.
 
-    ``unit_ns`` is that of ``RowForm``.
+    ``unit_ns`` is the unit of integer timestamps; 0 selects RFC 3339.
     """
     if compiled_writer is None:
         return None
@@ -91,7 +92,10 @@ def _pieces(writer: Any, rows: int) -> Iterator[bytes]:
 
 
 def _utc_times(array: Any) -> Column | None:
-    """Times of UTC in nanoseconds; None for others, where one is missing, and where one needs more than 64 bits."""
+    """Return a UTC timestamp column as nanoseconds.
+
+    Return None if the column has another type or time zone, contains nulls, or would overflow 64 bits.
+    """
     if not pa.types.is_timestamp(array.type) or not array.type.tz or _zone(array.type.tz) or array.null_count:
         return None
     unit_ns, times = _UNITS_NS[array.type.unit], array.view(pa.int64()).to_numpy()
@@ -100,7 +104,7 @@ def _utc_times(array: Any) -> Column | None:
 
 @functools.cache
 def _zone(name: str) -> str:
-    """The time zone in which times are written; empty for UTC, also in place of one that DuckDB alone knows."""
+    """Return the time zone for formatting timestamps, or "" for UTC and for zones that Python does not know."""
     try:
         return "" if name in ("UTC", "Etc/UTC") else ZoneInfo(name).key
     except (LookupError, ValueError):
@@ -112,21 +116,21 @@ def _fit(times: Int64s, unit_ns: int) -> bool:
 
 
 def _plain_column(array: Any) -> Column | None:
-    """The values of a type that fields have, too; None for any other."""
+    """Convert an array to a column of one of the field types, or return None if no field type fits."""
     kind, types = array.type, pa.types
     if types.is_dictionary(kind):
         return _plain_column(array.dictionary_decode())
     if types.is_null(kind):
         return Column.from_arrow(array.cast(pa.bool_()))
     if types.is_decimal(kind) and kind.scale == 0:
-        # Such as a sum of integers, which nearly always fits.
+        # For example, a sum of integers, which nearly always fits in 64 bits.
         with contextlib.suppress(pa.ArrowInvalid):
             return Column.from_arrow(array.cast(pa.int64()))
         return None
     if types.is_integer(kind) and kind != pa.uint64():
         return Column.from_arrow(array.cast(pa.int64()))
     if kind == pa.float32():
-        # Through text, because the nearest number of 64 bits has more digits.
+        # Convert through a string, because a direct cast to float64 would print spurious digits.
         return Column.from_arrow(array.cast(pa.string()).cast(pa.float64()))
     return Column.from_arrow(array) if kind in (pa.float64(), pa.bool_(), pa.string()) else None
 
@@ -155,7 +159,7 @@ def _cells_of(array: Any, form: RowForm) -> Cells:
 
 
 class _Texts:
-    """Cells whose text is ready."""
+    """A column of cells that are already formatted as strings."""
 
     def __init__(self, texts: Any, style: CellStyle) -> None:
         self._texts = texts.fill_null(style.missing.decode())
@@ -168,7 +172,7 @@ class _Texts:
 
 
 class _Times:
-    """Cells of times, as RFC 3339 or numbers; without an offset where the column has no time zone."""
+    """Formats a timestamp column as RFC 3339 or as integers. A column without a time zone has no UTC offset."""
 
     def __init__(self, array: Any, form: RowForm) -> None:
         self._form = form
@@ -197,7 +201,7 @@ class _Times:
         return blank_cells(columns, ~self._valid[start:stop], form.cells.missing)
 
     def _far_time(self, time: int) -> str:
-        """A time whose nanoseconds since 1970 need more than 64 bits."""
+        """Format a timestamp that may be outside the range of 64-bit nanoseconds since 1970."""
         if self._form.unit_ns:
             return str(time * self._unit_ns // self._form.unit_ns)
         if abs(time) == _MOST_NS:
@@ -206,7 +210,10 @@ class _Times:
 
 
 def _json_texts(array: Any) -> Iterator[str | None]:
-    """The JSON of values for which there is no quicker way: nested ones, bytes as base64, intervals as ISO 8601."""
+    """Yield the JSON of each value. This is the slow path for nested values, bytes and intervals.
+
+    Bytes are written as base64, and intervals as ISO 8601 durations.
+    """
     encoder = msgspec.json.Encoder(decimal_format="number")
     try:
         values = array.to_pylist(maps_as_pydicts="lossy")

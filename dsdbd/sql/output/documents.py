@@ -1,4 +1,4 @@
-"""The formats of an answer in SQL, written part by part while its rows arrive."""
+"""The output formats for SQL results, each written incrementally as rows arrive."""
 
 from __future__ import annotations
 
@@ -15,37 +15,38 @@ from dsdbd.sql.catalog.types import postgres_type
 from dsdbd.sql.output.batch_texts import RowForm, batch_texts, json_arrays
 
 _ROW_GROUP_BYTES = 32 << 20
-"""Parquet's readers want some ten thousand rows in one piece; the writer holds as many."""
+"""Parquet readers work best with row groups of tens of thousands of rows, so the writer buffers this much."""
 
 
 class TableDocument:
-    """Call ``begin`` once, ``rows`` for each record batch, then ``end``; every piece takes a few milliseconds.
+    """Serializes a result incrementally. Call ``begin`` once, ``rows`` for each record batch, then ``end``.
 
-    ``unit_ns``: text has times as numbers of this unit, with 0 as RFC 3339.
+    Each chunk of output takes a few milliseconds to produce. ``unit_ns`` is the unit of integer timestamps in text
+    formats; 0 formats timestamps as RFC 3339.
     """
 
     def __init__(self, unit_ns: int = 0) -> None:
         self._unit_ns = unit_ns
 
     def begin(self, schema: Any) -> bytes:
-        """What stands before the rows. Raises RequestError where the format has no place for a type."""
+        """Return the bytes that precede the rows. Raises RequestError if the format does not support a type."""
         raise NotImplementedError
 
     def rows(self, batch: Any) -> Iterator[bytes]:
-        """More rows."""
+        """Yield the serialized rows of a record batch in chunks."""
         raise NotImplementedError
 
     def end(self) -> bytes:
-        """What stands behind the rows."""
+        """Return the bytes that follow the last row."""
         return b""
 
     def failure(self, error: Mapping[str, object]) -> bytes:  # noqa: ARG002
-        """What tells of an error behind some rows; empty where the format has no place for it."""
+        """Return the bytes that report an error after some rows were sent, or none if the format cannot."""
         return b""
 
 
 class _TextTable(TableDocument):
-    """Text with a line for each row."""
+    """Base class for text formats with one line per row."""
 
     def __init__(self, unit_ns: int = 0) -> None:
         super().__init__(unit_ns)
@@ -55,65 +56,65 @@ class _TextTable(TableDocument):
         self._form = RowForm(style, before, after, self._unit_ns)
 
     def rows(self, batch: Any) -> Iterator[bytes]:
-        """More lines."""
+        """Yield the lines for a record batch in chunks."""
         return batch_texts(batch, self._form)
 
 
 class JsonTable(_TextTable):
-    """``{"columns":[{"name":…,"type":…}],"rows":[[…]]}`` with each row on a line of its own."""
+    """Writes ``{"columns":[{"name":…,"type":…}],"rows":[[…]]}``, with one row per line."""
 
     def __init__(self, unit_ns: int = 0) -> None:
         super().__init__(unit_ns)
         self._has_rows = False
 
     def begin(self, schema: Any) -> bytes:
-        """The columns."""
+        """Return the start of the JSON object, including the column names and types."""
         self._set_form(JSON, [b",\n[", *[b","] * (len(schema) - 1)], b"]")
         columns = [{"name": field.name, "type": postgres_type(field.type).title} for field in schema]
         return b'{"columns":' + msgspec.json.encode(columns) + b',\n"rows":['
 
     def rows(self, batch: Any) -> Iterator[bytes]:
-        """More rows."""
+        """Yield the rows of a record batch as comma-separated JSON arrays."""
         arrays = json_arrays(batch, self._unit_ns)
         if arrays is None:
             lines = batch_texts(batch, self._form)
         else:
-            # Line ends within a text are escaped.
+            # Newlines inside strings are escaped, so every newline here ends a row.
             lines = (b",\n" + text[:-1].replace(b"\n", b",\n") for text in arrays)
         for piece in lines:
             yield piece if self._has_rows else piece[1:]
             self._has_rows = True
 
     def end(self) -> bytes:
-        """The end of the rows."""
+        """Return the brackets that close the row array and the JSON object."""
         return b"\n]}\n" if self._has_rows else b"]}\n"
 
     def failure(self, error: Mapping[str, object]) -> bytes:
-        """The error as further keys."""
+        """Close the row array, and append the keys of ``error`` to the JSON object."""
         return b"\n]," + msgspec.json.encode(error)[1:] + b"\n"
 
 
 class JsonLines(_TextTable):
-    """An object for each row, on a line of its own."""
+    """Writes JSON Lines, with one object per row."""
 
     def begin(self, schema: Any) -> bytes:
-        """Nothing: every line has the names."""
+        """Prepare the object keys and return no bytes, because JSON Lines has no header."""
         names = [f"{json_string(name)}:".encode() for name in _distinct(schema).names]
         self._set_form(JSON, [(b"," if number else b"{") + name for number, name in enumerate(names)], b"}\n")
         return b""
 
     def failure(self, error: Mapping[str, object]) -> bytes:
-        """The error as last line."""
+        """Return the error as a final JSON line."""
         return msgspec.json.encode(error) + b"\n"
 
 
 class CsvTable(_TextTable):
-    """A line with the names, then one for each row."""
+    """Writes CSV: a header line, then one line per row."""
 
     _style = CSV
 
     def begin(self, schema: Any) -> bytes:
-        """The names."""
+        """Return the header line with the column names."""
         self._set_form(self._style, [b"", *[b","] * (len(schema) - 1)], b"\n")
         return (",".join(self._style.strings(pa.array(schema.names)).to_pylist()) + "\n").encode()
 
@@ -125,7 +126,7 @@ class SpreadsheetTable(CsvTable):
 
 
 def _distinct(schema: Any) -> Any:
-    """The schema for a format that finds columns by name: of equal names the second is numbered, as in ``host_1``."""
+    """Return the schema with unique column names. Duplicates get a numeric suffix, as in ``host_1``."""
     taken: set[str] = set()
     fields = []
     for field in schema:
@@ -139,7 +140,7 @@ def _distinct(schema: Any) -> Any:
 
 
 class _Sink(io.RawIOBase):
-    """A file that is taken away while it is written."""
+    """An in-memory output file whose contents can be drained while it is being written."""
 
     def __init__(self) -> None:
         self._parts: list[bytes] = []
@@ -157,13 +158,13 @@ class _Sink(io.RawIOBase):
         return self._size
 
     def take(self) -> bytes:
-        """What was written since the last call."""
+        """Return and discard the bytes written since the last call."""
         parts, self._parts = self._parts, []
         return b"".join(parts)
 
 
 class ArrowTable(TableDocument):
-    """A stream of Arrow's record batches."""
+    """Writes an Arrow IPC stream."""
 
     def __init__(self, unit_ns: int = 0) -> None:
         super().__init__(unit_ns)
@@ -172,24 +173,24 @@ class ArrowTable(TableDocument):
         self._writer: Any = None
 
     def begin(self, schema: Any) -> bytes:
-        """The schema."""
+        """Open the IPC stream for the schema, and return the bytes written so far."""
         self._schema = _distinct(schema)
         self._writer = pa.ipc.new_stream(self._sink, self._schema)
         return self._sink.take()
 
     def rows(self, batch: Any) -> Iterator[bytes]:
-        """A record batch."""
+        """Yield a record batch in Arrow IPC format."""
         self._writer.write_batch(batch.rename_columns(self._schema.names))
         yield self._sink.take()
 
     def end(self) -> bytes:
-        """The mark of the end."""
+        """Return the end-of-stream marker."""
         self._writer.close()
         return self._sink.take()
 
 
 class ParquetTable(TableDocument):
-    """A file of Parquet."""
+    """Writes a Parquet file with Zstandard compression."""
 
     def __init__(self, unit_ns: int = 0) -> None:
         super().__init__(unit_ns)
@@ -199,7 +200,7 @@ class ParquetTable(TableDocument):
         self._held: list[Any] = []
 
     def begin(self, schema: Any) -> bytes:
-        """The first bytes of a file."""
+        """Return the Parquet file header. Raises RequestError if Parquet does not support a column type."""
         import pyarrow.parquet
 
         self._schema = _distinct(schema)
@@ -210,7 +211,7 @@ class ParquetTable(TableDocument):
         return self._sink.take()
 
     def rows(self, batch: Any) -> Iterator[bytes]:
-        """Nothing until a row group is full."""
+        """Buffer a record batch, and yield a row group once enough rows are buffered."""
         self._held.append(batch.rename_columns(self._schema.names))
         if sum(held.nbytes for held in self._held) >= _ROW_GROUP_BYTES:
             yield self._row_group()
@@ -221,7 +222,7 @@ class ParquetTable(TableDocument):
         return self._sink.take()
 
     def end(self) -> bytes:
-        """The last row group and the end of the file, which lists them."""
+        """Return the last row group and the file footer."""
         last = self._row_group() if self._held else b""
         self._writer.close()
         return last + self._sink.take()
@@ -234,4 +235,4 @@ DOCUMENTS: Mapping[str, type[TableDocument]] = {
     "arrow": ArrowTable,
     "parquet": ParquetTable,
 }
-"""The formats by name."""
+"""The writer class for each output format name."""

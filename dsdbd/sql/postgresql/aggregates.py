@@ -161,7 +161,7 @@ def ordered_set(name: str, arguments: Sequence[Expr], value: Expr, call: Call, *
         by_key = Call(call.is_distinct, f" ORDER BY {casts.sort_key(value)} {direction} NULLS LAST", call.suffix)
         ordered = Expr(by_key.of("list", value), value.type.array)
     if name == "mode" and not arguments:
-        # Of several most frequent values, DuckDB returns the one that it sees first.
+        # If several values are equally frequent, DuckDB returns the first that it sees.
         return Expr(f"list_mode({ordered})", value.type)
     if name not in ("percentile_cont", "percentile_disc") or len(arguments) != 1:
         raise _no_overload(name, arguments)

@@ -1,4 +1,4 @@
-"""Translates function calls: finds the kind of function, and writes the clauses of aggregates and windows."""
+"""Translates function calls, including the clauses of aggregates and window functions."""
 
 from __future__ import annotations
 
@@ -199,7 +199,10 @@ def _row_marker(expressions: Expressions, nodes: Sequence[Node]) -> Expr | None:
 
 
 def _guarded(argument: Expr, condition: Expr) -> Expr:
-    """Return an argument that cannot fail in the rows that FILTER excludes, for which DuckDB also evaluates it."""
+    """Wrap an aggregate argument in CASE so that it cannot fail on the rows that FILTER excludes.
+
+    DuckDB evaluates the argument for those rows too.
+    """
     if '"#t' not in argument.sql or "(" not in argument.sql or condition.is_volatile:
         return argument
     sql, as_double, as_digits = (

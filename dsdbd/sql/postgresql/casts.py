@@ -112,7 +112,7 @@ def common_type(exprs: Sequence[Expr]) -> Type:
 
 
 def unify(exprs: Sequence[Expr]) -> list[Expr]:
-    """Convert expressions to their common type, with one representation."""
+    """Convert expressions to their common type and to the same numeric representation."""
     target = common_type(exprs)
     converted = [cast(expr, target) for expr in exprs]
     if target.element.name != "numeric":
@@ -141,7 +141,7 @@ def digits(expr: Expr) -> str:
 
 
 def sort_key(expr: Expr) -> str:
-    """Return an expression that DuckDB compares, sorts and groups as PostgreSQL does ``expr``."""
+    """Return an expression that DuckDB compares, sorts and groups in the same way as PostgreSQL does ``expr``."""
     if expr.type == NUMERIC:
         return f"postgres_numeric_key({digits(expr)})"
     if expr.type == NUMERIC.array:
@@ -155,7 +155,10 @@ def needs_key(expr: Expr) -> bool:
 
 
 def exportable(expr: Expr) -> Expr:
-    """Return a value for a result column or a Python function. Arrow's intervals count nanoseconds in 64 bits."""
+    """Prepare a value for a result column or a Python function.
+
+    Intervals get a range check, because Arrow stores their time part as 64-bit nanoseconds.
+    """
     if expr.type.name != "interval":
         return resolved(expr)
     failure = fail(out_of_range("the hours of an interval exceed 292 years; use days"), "INTERVAL")

@@ -128,12 +128,12 @@ def null_if(left: Expr, right: Expr) -> Expr:
 def extreme(function: str, exprs: Sequence[Expr]) -> Expr:
     """Translate GREATEST and LEAST."""
     values = casts.unify(exprs)
-    if values[0].type == INTERVAL:  # of equal intervals, such as '1 month' and '30 days', the first one is returned
+    if values[0].type == INTERVAL:  # if intervals are equal, such as '1 month' and '30 days', return the first
         pick = "list_max" if function == "greatest" else "list_min"
         listed = Expr(f"[{', '.join(one.sql for one in values)}]", INTERVAL.array)
         return Expr(render(f"list_extract({{0}}, list_position({{0}}, {pick}({{0}})))", listed), INTERVAL)
     if values[0].type != NUMERIC:
         return Expr(f"{function}({', '.join(map(casts.sort_key, values))})", values[0].type)
     aggregate = "max" if function == "greatest" else "min"
-    # Of equal values, PostgreSQL returns the first one and the aggregates return the last one.
+    # If values are equal, PostgreSQL returns the first and the aggregates return the last.
     return Expr(f"postgres_numeric_aggregate('{aggregate}', [{', '.join(one.sql for one in values[::-1])}])", NUMERIC)

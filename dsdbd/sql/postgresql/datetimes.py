@@ -28,7 +28,7 @@ _FIELDS = {
     "timestamptz": (*_CALENDAR_FIELDS, *_CLOCK_FIELDS, "timezone", "timezone_hour", "timezone_minute"),
     "interval": ("day", "month", "year", "decade", "century", "millennium", *_CLOCK_FIELDS),
 }
-"""The fields for which DuckDB returns the same integer."""
+"""For each type, the ``date_part`` fields for which DuckDB returns the same integer as PostgreSQL."""
 _CLOCK_US = (
     "(date_part('hour', {0}) * 3600000000 + date_part('minute', {0}) * 60000000 + date_part('microsecond', {0}))"
 )
@@ -38,7 +38,7 @@ _ZONE = re.compile(r"(?i)UTC|GMT|[a-z]++(?:/[\w+-]++)++")
 
 
 def define_datetimes(table: Signatures) -> None:
-    """Add the signatures of this module to a table."""
+    """Register the date and time operators and functions in a signature table."""
     _define_operators(table)
     define = table.define
     define("now transaction_timestamp()", now)
@@ -98,7 +98,7 @@ _AGE = (
 
 
 def _overlaps(*bounds: Expr) -> Expr:
-    """Compare two periods. Their bounds may be in either order, and a NULL bound is an unknown end."""
+    """Translate OVERLAPS. The bounds of a period may be in either order, and a NULL bound is an unknown end."""
     start_a, start_b = "least({0}, {1})", "least({2}, {3})"
     end_a, end_b = (
         f"CASE WHEN {x} > {y} THEN {x} WHEN {x} <= {y} THEN {y} END" for x, y in (("{0}", "{1}"), ("{2}", "{3}"))
@@ -186,7 +186,7 @@ def series(start: Expr, stop: Expr, step: Expr) -> Expr:
 
 
 def _distinguished(interval: Expr, moment: Expr) -> str:
-    """Return an interval that DuckDB does not confuse with an equal one, as it does '1 month' with '30 days'."""
+    """Return SQL for an interval that DuckDB cannot confuse with an equal one, such as '1 month' and '30 days'."""
     if interval.literal is None or '"#t' not in moment.sql:  # a constant expression is evaluated on its own
         return interval.sql
     months, days, time_us = parse_interval(interval.literal)
@@ -229,7 +229,7 @@ def _truncate(unit: Expr, value: Expr) -> Expr:
         return plain
     if name.literal not in ("minute", "hour"):
         return _keeping_offset(name, value, Expr(f"CAST({value} AS TIMESTAMP)", Type("timestamp")), plain)
-    # As _keeping_offset, but made of time steps that aggregate pushdown recognizes.
+    # Equivalent to _keeping_offset, but built from time buckets that aggregate pushdown recognizes.
     step = 900 if name.literal == "hour" else 60
     bucket = f"time_bucket(CAST('{step} seconds' AS INTERVAL), {{0}})"
     start = (
@@ -246,7 +246,10 @@ def _truncate_in_zone(unit: Expr, value: Expr, zone: Expr) -> Expr:
 
 
 def _keeping_offset(unit: Expr, value: Expr, local: Expr, plain: Expr) -> Expr:
-    """Truncate to hours or less without changing the UTC offset, as DuckDB does in an hour that occurs twice."""
+    """Truncate to an hour or a smaller unit, keeping the UTC offset.
+
+    DuckDB's ``date_trunc`` can change the offset during the hour that repeats when daylight saving time ends.
+    """
     template = (
         f"CASE WHEN {{0}} IN {_CALENDAR_UNITS} THEN {{3}} "
         "ELSE {1} - to_microseconds(epoch_us({2}) - epoch_us(date_trunc({0}, {2}))) END"
@@ -288,7 +291,8 @@ def _extract(unit: Expr, value: Expr) -> Expr:
         raise unsupported(f"extracting '{field}' from a value of type {kind}")
     scale = 3 if field == "millisecond" else 6
     sql = f"(CAST({micros} AS {whole.duckdb}) * CAST('1e-{scale}' AS DECIMAL(38,{scale})))"
-    double = double if value.literal is None else ""  # it has microseconds only for the years of stored points
+    # A double has microsecond precision only for the years that stored points can have
+    double = double if value.literal is None else ""
     return Expr(sql, Type(NUMERIC.name, scale), as_double=double, as_floor=double)
 
 

@@ -1,4 +1,4 @@
-"""What the parts of the translator share while they translate one statement."""
+"""The state that the translator's modules share while they translate one statement."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class Environment:
         self.parameters: dict[int, Parameter] = {}
         self.subquery_names: dict[int, str] = {}
         self.has_sorted_query = False
-        """Whether a query with ORDER BY has been translated, which the following ones may read."""
+        """Whether a query with ORDER BY has been translated. Queries translated later may read from it."""
         self._text = text
         self._query = query
         self._numbers = itertools.count(1)
@@ -67,7 +67,7 @@ class Environment:
         return query
 
     def full_name(self, name: str) -> str:
-        """Return a name as it is written. Measurements and fields can have longer names than PostgreSQL allows."""
+        """Return the untruncated form of a name. Measurement and field names can exceed PostgreSQL's limit."""
         written = self._long_names.get(name, {name}) if may_be_truncated(name) else {name}
         if len(written) > 1:
             raise unsupported(f'different names that start with "{name}" in one statement')

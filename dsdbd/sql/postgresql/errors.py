@@ -1,4 +1,4 @@
-"""Errors of the dialect, including those that are raised while DuckDB runs a translated statement."""
+"""Errors of the ``postgresql`` dialect, including errors raised while DuckDB runs a translated statement."""
 
 from __future__ import annotations
 

@@ -299,7 +299,7 @@ class Expressions:
         return self._quantified_subquery(operator, kind, self.translate(fields["testexpr"]), query, result)
 
     def _row_subquery(self, fields: Node, *, needs_null: bool) -> Expr:
-        """Translate ``(a, b) IN (SELECT …)``. Telling NULL from false compares every pair of rows."""
+        """Translate ``(a, b) IN (SELECT …)``. Distinguishing NULL from false requires comparing all pairs of rows."""
         query = self.environment.query(fields["subselect"]["SelectStmt"], self.scope)
         alias, operator = self.environment.alias(), names(fields["operName"])[-1] if "operName" in fields else "="
         if operator not in comparisons.OPERATORS:

@@ -15,7 +15,7 @@ _ZERO = Expr("'0'", NUMERIC, "0")
 
 
 def define_numbers(table: Signatures) -> None:
-    """Add the signatures of this module to a table."""
+    """Register the arithmetic operators and mathematical functions in a signature table."""
     _define_operators(table)
     _define_float_functions(table)
     table.define("abs @(T) T", "abs({0})", (*INTEGERS, *FLOATS))
@@ -63,7 +63,7 @@ def _define_operators(table: Signatures) -> None:
     table.define("#(T, T) T", "CAST(xor({0}, {1}) AS {T})", INTEGERS)
     table.define("~(T) T", "(~ {0})", INTEGERS)
     for kind, bits in (("int4", 32), ("int8", 64)):
-        # DuckDB fails if a left shift overflows. The processor, and so PostgreSQL, ignores the high bits of the count.
+        # DuckDB fails if a left shift overflows. PostgreSQL, like the CPU, ignores the high bits of the count.
         table.define("<<(T, int4) T", f"CAST({{0}} << ({{1}} & {bits - 1}) AS {{T}})", (kind,))
         table.define(">>(T, int4) T", f"CAST({{0}} >> ({{1}} & {bits - 1}) AS {{T}})", (kind,))
     table.define("+(T)", lambda value: value, NUMBERS)
@@ -121,7 +121,7 @@ def _float_operator(operator: str, left: Expr, right: Expr) -> Expr:
 
 
 def compute(operation: str, left: Expr, right: Expr = _ZERO) -> Expr:
-    """Return a call of ``numeric.compute``."""
+    """Return an expression that calls ``numeric.compute`` when the query runs."""
     return Expr(f"postgres_numeric('{operation}', {digits(left)}, {digits(right)})", NUMERIC)
 
 

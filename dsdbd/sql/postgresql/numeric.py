@@ -196,7 +196,7 @@ def size_text(text: str) -> str:
 
 
 def sort_key(text: str) -> str:
-    """Return a string that compares like the number: equal for 1.0 and 1.00."""
+    """Return a string that sorts in numeric order. Equal numbers, such as 1.0 and 1.00, have equal keys."""
     value = read(text)
     if not value:
         return "1"

@@ -15,13 +15,13 @@ Node: TypeAlias = dict[str, Any]
 
 _MAX_NAME_BYTES = 63
 _MAX_DEPTH = 2_000
-"""libpg_query writes its tree recursively and overflows the C stack on a much deeper one."""
+"""libpg_query serializes its tree recursively, and a much deeper tree overflows the C stack."""
 _CHAINED_WORDS = frozenset(("at", "between", "collate", "ilike", "in", "is", "isnull", "like", "not", "notnull"))
 _CHAINED_QUERIES = frozenset(("except", "intersect", "join", "union"))
 
 
 def parse(text: str) -> list[Node]:
-    """Return the statements of a string. Raises SqlError."""
+    """Return the parse tree of each statement in a string. Raises SqlError."""
     if "\0" in text:
         raise SqlError("a statement cannot contain the character U+0000", "Parser", text.index("\0") + 1)
     try:
@@ -67,7 +67,7 @@ def _depth(text: str) -> int:
 
 
 def truncated(name: str) -> str:
-    """Return a name as the parser reports it."""
+    """Return a name truncated to 63 bytes, as PostgreSQL's parser reports it."""
     return name.encode()[:_MAX_NAME_BYTES].decode(errors="ignore")
 
 
@@ -81,7 +81,7 @@ def long_names(text: str) -> dict[str, set[str]]:
 
 
 def may_be_truncated(name: str) -> bool:
-    """Return whether a name is so long that another character might not have fit."""
+    """Return True if a name is long enough that the parser may have truncated it."""
     return len(name.encode()) > _MAX_NAME_BYTES - 4
 
 

@@ -28,7 +28,7 @@ def format_numbers(values: Any, template: str) -> Any:
 
 
 class _NumberFormat:
-    """A format with one run of digits, and with signs and text before or after it."""
+    """A number format with one run of digits, and optional signs and text before or after the digits."""
 
     def __init__(self, template: str) -> None:
         all_parts = parts_of(template, is_number=True)
@@ -55,7 +55,7 @@ class _NumberFormat:
             raise FormatError('the pattern "S" requires a digit before the decimal point')
 
     def text(self, value: float | Decimal, significant: int) -> str:
-        """Return the text of one number. Floating-point numbers show at most ``significant`` digits."""
+        """Format one number. Floating-point numbers show at most ``significant`` digits."""
         is_negative, whole, fraction = self._rounded(value, significant)
         ordinal = whole if not (is_negative or self._has_point or len(whole) > self._width) else ""
         is_overflow = len(whole) > self._width

@@ -53,7 +53,7 @@ def parse_timestamp(text: str, template: str) -> str:
     try:
         return _parse(text, template)
     except FormatError:
-        # Earlier versions accepted an ISO 8601 timestamp with any spelling of its format, such as hh:mm:ss.
+        # For compatibility, accept an ISO 8601 timestamp with any spelling of its format, such as hh:mm:ss.
         if _ISO_FORMAT.fullmatch(template) and _ISO_TIMESTAMP.fullmatch(text):
             return text
         raise
@@ -72,14 +72,14 @@ def _parse(text: str, template: str) -> str:
 
 
 class _Reader:
-    """Reads the fields of one input. Its methods raise ValueError."""
+    """Reads the date and time fields of one input string. Methods raise ValueError on a mismatch."""
 
     def __init__(self, text: str) -> None:
         self._rest = text.lstrip(" ")
         self._fields: dict[str, int] = {}
 
     def read(self, parts: tuple[Part, ...]) -> dict[str, int]:
-        """Return the fields by name."""
+        """Parse the input according to the format ``parts``, and return the field values by name."""
         for index, part in enumerate(parts):
             following = parts[index + 1] if index + 1 < len(parts) else Part("", "")
             if not self._rest:
@@ -147,7 +147,7 @@ class _Reader:
 
 
 def _timestamp(fields: dict[str, int]) -> str:
-    """Return the ISO 8601 text for some fields. Raises ValueError."""
+    """Return the ISO 8601 timestamp for the parsed fields. Raises ValueError."""
     hour = fields.get("hour", 0)
     if "12-hour clock" in fields or "half" in fields:
         if not 1 <= hour <= 12:

@@ -33,7 +33,7 @@ _DAY_US = _DAY_S * _SECOND_US
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _EPOCH_JULIAN_DAY = 2_440_588
 _ZONE_RANGE_S = (-719_160 * _DAY_S, 2_932_894 * _DAY_S)
-"""The years 1 to 9999, for which Python knows time zones."""
+"""The years 1 to 9999, the range in which Python supports time zones."""
 _INFINITY_US, _INFINITY_DAYS = 2**63 - 1, 2**31 - 1
 _INTERVAL = np.dtype([("months", "<i4"), ("days", "<i4"), ("ns", "<i8")])
 _ROMAN = ("I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII")
@@ -45,7 +45,10 @@ def _quotient(dividend: Any, divisor: int) -> Any:
 
 
 class _Fields:
-    """The fields of timestamps or intervals, as int64 arrays. ``zones`` has (UTC offset in seconds, abbreviation)."""
+    """The fields of timestamps or intervals, as int64 arrays.
+
+    ``zones`` lists the distinct pairs of UTC offset in seconds and time zone abbreviation.
+    """
 
     def __init__(self, year: Any, month: Any, day: Any, day_of_year: Any, time_us: Any) -> None:
         self.year, self.month, self.day, self.day_of_year = year, month, day, day_of_year
@@ -101,7 +104,7 @@ def _zones_at(times_s: Any, name: str) -> tuple[list[tuple[int, str]], Any]:
 
 
 def _fields_of(values: Any) -> tuple[_Fields, Any]:
-    """Return the fields of a column without nulls, and which of its values are infinite."""
+    """Return the fields of a column without nulls, and a mask of its infinite values."""
     kind = values.type
     if pa.types.is_time(kind):
         time_us = values.cast(pa.time64("us"), safe=False).view(pa.int64()).to_numpy()
