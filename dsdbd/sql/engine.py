@@ -105,7 +105,7 @@ class SqlEngine:
         """Wait for a worker and return the statement's execution. Closing ``stack`` stops the statement."""
         config = self._node.config
         if not config.sql.enabled:
-            raise RequestError("SQL is switched off on this node: [sql] enabled is false")
+            raise RequestError("SQL is disabled on this node: [sql] enabled is false")
         if len(text) > MAX_QUERY_CHARS:
             raise SqlError(f"the statement is longer than the limit of {MAX_QUERY_CHARS} characters", "Too Large")
         cancelled = Cancellation()

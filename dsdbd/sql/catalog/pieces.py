@@ -119,7 +119,7 @@ class Pieces:
         ``name`` is the column name of the new expression. It defaults to the name of the last fragment.
         """
         if len(text) > MAX_CATALOG_EXPRESSION:
-            raise SqlError("an expression with functions or casts of PostgreSQL is too long", "Parser")
+            raise SqlError("an expression with PostgreSQL functions or casts is too long", "Parser")
         space, name = self._all[start].space, name or self.name
         del self._all[start:]
         self._all.append(Piece(space, text, start, name))

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger("sql")
 _MAX_FAST_SCANS = 4
 _SMALL_CHUNK_BYTES = 256 << 10
-_INTERNAL_ERROR = "internal error; the daemon's log has the details"
+_INTERNAL_ERROR = "internal error; see the daemon log for details"
 
 
 class Conversation:

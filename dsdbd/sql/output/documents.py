@@ -207,7 +207,9 @@ class ParquetTable(TableDocument):
         try:
             self._writer = pyarrow.parquet.ParquetWriter(self._sink, self._schema, compression="zstd")
         except pa.ArrowException as error:
-            raise RequestError(f"Parquet has no place for a column: {error}; CAST it in the statement") from error
+            raise RequestError(
+                f"Parquet does not support the type of a column: {error}; CAST it in the statement"
+            ) from error
         return self._sink.take()
 
     def rows(self, batch: Any) -> Iterator[bytes]:
