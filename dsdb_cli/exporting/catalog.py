@@ -1,4 +1,4 @@
-"""Asks a node what there is to export: databases, policies, their shard groups, measurements and columns."""
+"""Queries a node for the objects to export: databases, retention policies, shard groups, measurements and columns."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _ALWAYS = TimeRange(MIN_TIME_NS, MAX_TIME_NS + 1)
 
 @dataclass(frozen=True, slots=True)
 class Measurement:
-    """A measurement: its tag keys, and the types of each field, several where they differ between shards."""
+    """The tag keys and field types of a measurement. A field has several types if its type differs between shards."""
 
     name: str
     tags: tuple[str, ...]
@@ -33,18 +33,18 @@ class Measurement:
 
     @property
     def types_differ(self) -> bool:
-        """Whether a field has several types."""
+        """True if any field of the measurement has more than one type."""
         return any(len(types) > 1 for _, types in self.fields)
 
     def parts(self, most_fields: int) -> Iterator[Measurement]:
-        """The measurement with some of its fields at a time."""
+        """Yield copies of the measurement that each contain at most ``most_fields`` of its fields."""
         for start in range(0, len(self.fields), most_fields):
             yield replace(self, fields=self.fields[start : start + most_fields])
 
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """A retention policy. ``options`` are the clauses of CREATE RETENTION POLICY."""
+    """A retention policy to export. ``options`` contains the clauses of its CREATE RETENTION POLICY statement."""
 
     database: str
     name: str
@@ -56,7 +56,10 @@ class Policy:
 
     @property
     def definition(self) -> str:
-        """The statement that creates the retention policy. For the default one, it also creates the database."""
+        """The statement that creates the retention policy.
+
+        For a default retention policy, it also creates the database.
+        """
         return create_statement(self.database, self.name, self.options, is_default=self.is_default)
 
     @property
@@ -67,14 +70,16 @@ class Policy:
 
 
 Catalog = Mapping[str, Sequence[Policy]]
-"""The retention policies of each database, starting with the default one."""
+"""The retention policies of each database, with the default retention policy first."""
 
 
 def read_catalog(client: Client, database: str, policy: str, stale: StaleResults) -> Catalog:
-    """Return all databases and retention policies, or those with the given names. Raises ShellError.
+    """Return all databases and retention policies, or only those with the given names.
 
-    The default retention policy is part of a database's definition, so it is included, without its points, even if
-    another one is selected.
+    The default retention policy is part of a database's definition, so it is included (without its points) even if a
+    different retention policy is selected.
+
+    Raises ShellError if a query fails or a name does not exist.
     """
     databases = [row[0] for row in _rows(client, "SHOW DATABASES")]
     if database and database not in databases:
@@ -95,7 +100,10 @@ def read_catalog(client: Client, database: str, policy: str, stale: StaleResults
 
 
 def _policies(client: Client, database: str) -> list[Policy]:
-    """Return a database's retention policies, the default one first. If it has no default, the first one is used."""
+    """Return the retention policies of a database, with the default first.
+
+    If the database has no default retention policy, the first policy is treated as the default.
+    """
     rows = sorted(_rows(client, f"SHOW RETENTION POLICIES ON {quote_identifier(database)}"), key=lambda row: not row[4])
     found: list[Policy] = []
     for name, duration, shard_duration, replicas, _, *consistency in rows:
@@ -110,12 +118,12 @@ def _policies(client: Client, database: str) -> list[Policy]:
 
 
 def _nanoseconds(duration: str) -> int:
-    """Convert a duration such as ``168h0m0.5s``."""
+    """Convert a duration string such as ``168h0m0.5s`` to nanoseconds."""
     return int(sum(Decimal(number) * PRECISION_NS[unit] for number, unit in re.findall(r"([\d.]+)([hms])", duration)))
 
 
 def _literal(duration: str) -> str:
-    """Return a duration as InfluxQL accepts it, without a fraction."""
+    """Return a duration as an InfluxQL literal, which cannot contain a fraction."""
     return f"{_nanoseconds(duration)}ns" if "." in duration else duration
 
 
@@ -134,7 +142,7 @@ def _with_contents(
 
 
 def _shard_groups(client: Client) -> dict[tuple[str, str], list[TimeRange]] | None:
-    """The times of the shard groups by database and policy; None for a user who may not see them."""
+    """Return the shard group time ranges by database and retention policy, or None if the user cannot list them."""
     response = retry(lambda: client.query(_SHOW_GROUPS))
     if _FOR_ADMINISTRATORS in (response.first_error() or ""):
         return None
@@ -163,7 +171,7 @@ def _rows(client: Client, statement: str) -> Iterator[list[str]]:
 
 
 def _query(client: Client, statement: str) -> Response:
-    """Return the response to a statement. Raises ShellError with the server's reason."""
+    """Run a statement and return the response. Raise ShellError with the server's message if it fails."""
     response = retry(lambda: client.query(statement))
     error = response.first_error()
     if error is not None:

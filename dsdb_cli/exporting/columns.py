@@ -1,4 +1,4 @@
-"""The columns of a measurement as a table: the same in all of its files, with names that every reader tells apart."""
+"""Maps the tags and fields of a measurement to uniquely named table columns, which all of its files share."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ from dsdb_cli.importing.exports.manifest import ARROW_TYPES, ExportedColumn
 
 
 def columns_of(measurement: Measurement, taken: Sequence[str]) -> list[ExportedColumn]:
-    """Return the columns that follow ``taken``. A field with several types has a column for each: ``v_string``."""
+    """Return the tag and field columns of a measurement, with names that are not in ``taken``.
+
+    A field with several types gets one column per type, such as ``v_string``.
+    """
     keys: list[tuple[Any, str, str, Any]] = [("tag", key, key, "string") for key in measurement.tags]
     for key, types in measurement.fields:
         keys += [("field", key, key if len(types) == 1 else f"{key}_{one}", one) for one in types]
@@ -27,7 +30,7 @@ def field_of(column: ExportedColumn) -> Any:
 
 
 def metadata_of(policy: Policy, measurement: Measurement) -> dict[str, str]:
-    """Where the points of a file come from, whatever its name."""
+    """Return the file metadata that records the database, retention policy and measurement of the points."""
     return {
         "dsdb.database": policy.database,
         "dsdb.retention_policy": policy.name,
@@ -37,14 +40,14 @@ def metadata_of(policy: Policy, measurement: Measurement) -> dict[str, str]:
 
 
 def values_of(batch: Any, measurement: Measurement, columns: Sequence[ExportedColumn]) -> list[Any]:
-    """The values of each column in a batch of the measurement."""
+    """Return one Arrow array for each of ``columns``, taken from a record batch of the measurement."""
     keys = [("tag", key) for key in measurement.tags] + [("field", key) for key, _ in measurement.fields]
     found = dict(zip(keys, batch.columns[1:], strict=True))
     return [_as_type(found[column.role, column.key], ARROW_TYPES[column.type]) for column in columns]
 
 
 def _as_type(values: Any, wanted: Any) -> Any:
-    """The values, or nulls where the field has another type in this range."""
+    """Return the values as type ``wanted``, or nulls if the field has a different type in this time range."""
     if pa.types.is_dictionary(values.type):
         return values.cast(wanted)
     return values if values.type == wanted else pa.nulls(len(values), wanted)

@@ -19,10 +19,10 @@ from dsdbd.text.spreadsheet_cells import escape, escape_text
 
 
 class CsvFiles(MeasurementFiles):
-    """``DATABASE/POLICY/MEASUREMENT.csv`` in a directory, in time order.
+    """An export target that writes ``DATABASE/POLICY/MEASUREMENT.csv`` files, with rows in time order.
 
-    Each range is appended and replaces the rows of a failed attempt. If ``escaped`` is true, strings and column names
-    that a spreadsheet would evaluate are escaped.
+    Each time range is appended to the file; a retry replaces the rows of the failed attempt. If ``escaped`` is true,
+    strings and column names that a spreadsheet would evaluate as formulas are escaped.
     """
 
     in_sequence = True
@@ -36,7 +36,7 @@ class CsvFiles(MeasurementFiles):
         self._begins: dict[Path, tuple[TimeRange, int]] = {}
 
     def write_one(self, policy: Policy, measurement: Measurement, span: TimeRange, batches: Iterator[Any]) -> None:
-        """Write the rows of one measurement in a range."""
+        """Append the rows of one measurement in one time range to its CSV file."""
         first = next(batches, None)
         if first is None:
             return

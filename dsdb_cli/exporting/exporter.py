@@ -1,4 +1,4 @@
-"""Writes everything that is asked for to a target, several ranges at a time."""
+"""Writes the selected points to an export target, processing several time ranges concurrently."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ from dsdb_cli.server.retry import retry
 REQUESTS_AT_ONCE = 4
 MAX_TOGETHER = 100
 MAX_FIELDS = 1_000
-"""Fields of a request; a server reads a few thousand."""
+"""The maximum number of fields per query. The server's limit is a few thousand."""
 Task = tuple[Policy, Sequence[Measurement], Sequence[TimeRange]]
 
 
 class Exporter:
-    """One export. ``open_client`` makes a further connection to the cluster."""
+    """Runs one export. Each worker thread calls ``open_client`` to open its own connection to the cluster."""
 
     def __init__(self, open_client: Callable[[], Client], target: Target, report: Report, stale: StaleResults) -> None:
         self._stale = stale
@@ -40,7 +40,10 @@ class Exporter:
         self._ranges = 0
 
     def export(self, catalog: Catalog, whole: TimeRange) -> int:
-        """Write the points of ``whole``; returns their number. Raises ShellError, which ends the export."""
+        """Export the points in the time range ``whole`` and return their number.
+
+        Raises ShellError if the export fails.
+        """
         self._target.begin(catalog)
         policies = [policy for of_database in catalog.values() for policy in of_database]
         tasks = [self._tasks(policy, part) for policy in policies for part in split(whole, policy.periods)]
@@ -62,7 +65,10 @@ class Exporter:
         return points
 
     def _tasks(self, policy: Policy, whole: TimeRange) -> list[Task]:
-        """What one thread does after another: a range, or all of some measurements."""
+        """Split the export of a retention policy into tasks that can run concurrently.
+
+        A task covers a group of measurements and either one time range or, for a sequential target, all time ranges.
+        """
         tasks: list[Task] = []
         groups = rounded_up(policy.groups)
         for bunch in bunched(policy.measurements, takes_parts=self._target.takes_parts):
@@ -102,7 +108,11 @@ class Exporter:
 
 
 def bunched(measurements: Sequence[Measurement], *, takes_parts: bool) -> Iterator[Sequence[Measurement]]:
-    """Measurements that one request reads: alone while there are few, else together with others of the same columns."""
+    """Yield groups of measurements that can each be read with a single query.
+
+    If there are few measurements, each is queried separately. Otherwise, measurements with identical columns are
+    grouped.
+    """
     size = min(MAX_TOGETHER, max(1, len(measurements) // MAX_TOGETHER))
     alike = defaultdict(list)
     for one in measurements:

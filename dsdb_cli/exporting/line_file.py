@@ -21,9 +21,10 @@ _FAST = 3
 
 
 class LineFile:
-    """One file for all points. A compressed file has many gzip members, so that several threads can compress it.
+    """An export target that writes all points to one line protocol file.
 
-    ``skipped`` counts the points that line protocol cannot express, by cause.
+    A compressed file consists of many gzip members, so that several threads can compress concurrently. ``skipped``
+    counts, by cause, the points that line protocol cannot represent.
     """
 
     in_sequence = False
@@ -55,7 +56,7 @@ class LineFile:
     def write(
         self, policy: Policy, measurements: Sequence[Measurement], span: TimeRange, batches: Iterable[Any]
     ) -> None:
-        """Write a range. If it is retried, some points appear twice, which does not change the imported data."""
+        """Write the points of one time range. A retry can duplicate points, which does not affect the imported data."""
         keys = [key for key, _ in measurements[0].fields]
         tag_keys = measurements[0].tags
         earlier = [one for one in self._periods[policy.database, policy.name] if one.start_ns <= span.start]

@@ -1,4 +1,4 @@
-"""The base class of targets that have files for each measurement: their paths, and the manifest of each database."""
+"""The base class for export targets with separate files per measurement. It assigns paths and writes manifests."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ from dsdb_cli.importing.exports.manifest import FILE_NAME, ExportedColumn, Expor
 
 
 class MeasurementFiles(ABC):
-    """A directory with files for each measurement.
+    """An export target that writes separate files for each measurement into a directory.
 
-    ``paths`` has the file or directory of each measurement, by database, retention policy and measurement. Its name
-    ends with ``suffix``. Tags and fields cannot use the names in ``reserved_columns``.
+    ``paths`` maps (database, retention policy, measurement) to the measurement's file or directory, whose name ends
+    with ``suffix``. Tag and field columns cannot use the names in ``reserved_columns``.
     """
 
     in_sequence: bool
@@ -41,7 +41,7 @@ class MeasurementFiles(ABC):
         self._points: dict[tuple[str, str, str], dict[TimeRange, int]] = defaultdict(dict)
 
     def begin(self, catalog: Catalog) -> None:
-        """Choose the paths."""
+        """Assign a unique path to every database, retention policy and measurement in the catalog."""
         self._catalog = catalog
         self._databases = _paths(self._directory, sorted(catalog))
         for database, policies in catalog.items():
@@ -55,7 +55,7 @@ class MeasurementFiles(ABC):
     def write(
         self, policy: Policy, measurements: Sequence[Measurement], span: TimeRange, batches: Iterable[Any]
     ) -> None:
-        """Write a range of some measurements."""
+        """Write one time range of the given measurements."""
         alike = {one.name: one for one in measurements}
         for name, own in by_name(batches):
             self.write_one(
@@ -64,14 +64,14 @@ class MeasurementFiles(ABC):
 
     @abstractmethod
     def write_one(self, policy: Policy, measurement: Measurement, span: TimeRange, batches: Iterator[Any]) -> None:
-        """Write the rows of one measurement in a range."""
+        """Write the rows of one measurement in one time range."""
 
     def columns(self, measurement: Measurement) -> list[ExportedColumn]:
         """Return the tag and field columns of a measurement."""
         return columns_of(measurement, self.reserved_columns)
 
     def finish(self) -> None:
-        """Write the manifests."""
+        """Write the manifest of each exported database."""
         for database, folder in self._databases.items():
             policies = tuple(map(self._described, self._catalog[database]))
             manifest = Manifest(1, self.format, database, self.escaped, policies)

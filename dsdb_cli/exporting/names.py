@@ -1,4 +1,4 @@
-"""Names of columns, files and directories that every reader tells apart. Pure."""
+"""Generates unique, portable names for exported columns, files and directories. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ _MAX_FILE_NAME_BYTES = 200
 
 
 def distinct(names: Iterable[str], taken: Sequence[str] = ()) -> list[str]:
-    """The names in their order; one that is taken gets a number: ``host_1``.
+    """Return the names in order, adding a numeric suffix (``host_1``) to any name that is already in use.
 
-    The case of letters makes no difference, as for DuckDB, Spark, Trino and some file systems.
+    Names are compared case-insensitively, as DuckDB, Spark, Trino and some file systems do.
     """
     used = {name.casefold() for name in taken}
     found = []
@@ -26,10 +26,10 @@ def distinct(names: Iterable[str], taken: Sequence[str] = ()) -> list[str]:
 
 
 def file_name(name: str) -> str:
-    """The name as that of a file or directory: what a path or a partition could mean otherwise becomes ``%2F``."""
+    """Return a safe file name, percent-encoding characters that have a meaning in paths or partition names."""
     text = "".join(char if char.isalnum() or char in "-_.+@ " else quote(char, safe="") for char in name)
     if text.startswith((".", "_", " ")):
-        # Readers of Parquet directories leave out what begins with a dot or an underscore.
+        # Parquet dataset readers skip files whose names start with a dot or an underscore.
         text = f"%{ord(text[0]):02X}{text[1:]}"
     while len(text.encode()) > _MAX_FILE_NAME_BYTES:
         text = text[:-1]

@@ -1,4 +1,4 @@
-"""Writes Parquet: a directory for each measurement, in it one for each day."""
+"""Writes Parquet exports, with one directory per measurement and one subdirectory per day."""
 
 from __future__ import annotations
 
@@ -21,16 +21,17 @@ _DAY_NS = 86_400_000_000_000
 _ROW_GROUP_ROWS = 1 << 17
 _TIME = pa.timestamp("us", "UTC")
 _TIME_COLUMNS = (
-    # Not every reader takes timestamps in nanoseconds.
+    # Some Parquet readers do not support nanosecond timestamps.
     pa.field("time", _TIME, nullable=False, metadata={"dsdb.role": "time"}),
     pa.field("_ns", pa.int32(), nullable=False, metadata={"dsdb.role": "nanoseconds"}),
 )
 
 
 class ParquetFiles(MeasurementFiles):
-    """``DATABASE/POLICY/MEASUREMENT/day=2026-01-31/*.parquet`` in a directory; all files of a measurement are alike.
+    """An export target that writes ``DATABASE/POLICY/MEASUREMENT/day=2026-01-31/*.parquet`` files.
 
-    A range has a file for each of its days, named for where the range begins.
+    All files of a measurement have the same schema. Each time range produces one file per day, named after the start of
+    the range.
     """
 
     in_sequence = False
@@ -39,7 +40,7 @@ class ParquetFiles(MeasurementFiles):
     reserved_columns = ("time", "_ns", DAY)
 
     def write_one(self, policy: Policy, measurement: Measurement, span: TimeRange, batches: Iterator[Any]) -> None:
-        """Write the rows of one measurement in a range."""
+        """Write the rows of one measurement in one time range, with one file per day."""
         columns = self.columns(measurement)
         schema = pa.schema([*_TIME_COLUMNS, *map(field_of, columns)], metadata_of(policy, measurement))
         directory = self.paths[policy.database, policy.name, measurement.name]
@@ -62,7 +63,7 @@ class ParquetFiles(MeasurementFiles):
 
 
 class DayFile:
-    """A file that gets row groups of a good size, whatever the size of what is added."""
+    """The Parquet file for one day. Rows are buffered so that the row group size does not depend on the batch size."""
 
     def __init__(self, path: Path, day: str, schema: Any) -> None:
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -72,14 +73,14 @@ class DayFile:
         self._rows = 0
 
     def add(self, table: Any) -> None:
-        """Add rows."""
+        """Buffer the rows, and write a row group once enough rows have accumulated."""
         self._waiting.append(table)
         self._rows += len(table)
         if self._rows >= _ROW_GROUP_ROWS:
             self._flush()
 
     def close(self) -> None:
-        """Write the rest and the footer."""
+        """Write the buffered rows and the footer, and close the file."""
         if self._rows:
             self._flush()
         self._writer.close()
@@ -90,12 +91,12 @@ class DayFile:
 
 
 def _microseconds(times: Any) -> Any:
-    """Times in nanoseconds, rounded down."""
+    """Convert nanosecond timestamps to microseconds, rounding down."""
     return pa.array(np.asarray(times) // 1000).view(_TIME)
 
 
 def _days(times: Any) -> Iterator[tuple[str, int, int]]:
-    """Each day of ascending times with its first row and the row behind its last."""
+    """Split ascending timestamps by day, and yield (date, start row, exclusive end row) for each day."""
     numbers = np.asarray(times) // _DAY_NS
     bounds = [0, *(np.flatnonzero(np.diff(numbers)) + 1).tolist(), len(numbers)]
     for start, stop in itertools.pairwise(bounds):
@@ -104,5 +105,5 @@ def _days(times: Any) -> Iterator[tuple[str, int, int]]:
 
 
 def _label(time_ns: int) -> str:
-    """A time as part of a file name, such as ``20260131T000000Z``."""
+    """Format a timestamp for use in a file name, such as ``20260131T000000Z``."""
     return f"{np.datetime64(time_ns // 1_000_000_000, 's')}Z".replace("-", "").replace(":", "")

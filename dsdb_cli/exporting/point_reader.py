@@ -1,4 +1,4 @@
-"""Reads the points of measurements in a range of time as Arrow record batches."""
+"""Reads the points of measurements in a time range as Arrow record batches."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ from dsdb_cli.shell.command_parser import quote_identifier
 def read_points(
     client: Client, policy: Policy, measurements: Sequence[Measurement], span: TimeRange, stale: StaleResults
 ) -> Iterator[Any]:
-    """Batches with the points of a range, one measurement after another, each in the order of time.
+    """Return an iterator of record batches for a time range, ordered by measurement and then by time.
 
-    All ``measurements`` have the same columns. Those of a batch are the name of the measurement, the time, the tags and
-    the fields. Raises ShellError, also in the middle.
+    All ``measurements`` must have the same columns. A batch contains the measurement name, the timestamp, the tags and
+    the fields. ShellError can be raised both by this call and during iteration.
     """
     first = measurements[0]
     columns = [f"{quote_identifier(key)}::tag" for key in first.tags]
@@ -44,7 +44,7 @@ def read_points(
 
 
 def by_name(batches: Iterable[Any]) -> Iterator[tuple[str, Iterator[Any]]]:
-    """The batches of each measurement, without the column that names it."""
+    """Group record batches by measurement, and remove the column that contains the measurement name."""
     pieces = (piece for batch in batches for piece in _pieces_of(batch))
     for name, own in groupby(pieces, key=itemgetter(0)):
         yield name, map(itemgetter(1), own)

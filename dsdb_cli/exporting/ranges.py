@@ -1,4 +1,4 @@
-"""Divides the time of a measurement into ranges that one request reads. Pure."""
+"""Splits the exported time span into ranges that are each read with one query. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -14,20 +14,26 @@ _MIN_SHARD_DURATION_NS = PRECISION_NS["h"]
 _YEAR_ONE_TO_EPOCH_NS = 719_162 * 24 * PRECISION_NS["h"]
 """Shard groups start at multiples of their duration, counted from 0001-01-01."""
 MAX_READS = 200
-"""Ranges times measurements of a policy, unless types differ: reading a measurement takes a while even without rows."""
+"""The target limit for time ranges multiplied by measurements in a retention policy.
+
+Reading a measurement has a fixed cost even if it returns no rows. The limit does not apply if field types differ
+between shards.
+"""
 
 
 class TimeRange(NamedTuple):
-    """Nanoseconds from ``start`` up to, not including, ``stop``."""
+    """A time range in nanoseconds, from ``start`` (inclusive) to ``stop`` (exclusive)."""
 
     start: int
     stop: int
 
 
 def divide(groups: Sequence[TimeRange], whole: TimeRange, measurements: int, *, types_differ: bool) -> list[TimeRange]:
-    """Ranges that cover every shard group inside ``whole``, for a policy with so many measurements.
+    """Return time ranges that cover every shard group within ``whole``.
 
-    Where the type of a field differs between shards every group is a range of its own: in one group it has one type.
+    The more ``measurements`` the retention policy has, the more shard groups are combined into one range. If
+    ``types_differ`` is true, each shard group gets its own range, because a field has a single type within a shard
+    group.
     """
     inside = [TimeRange(max(one.start, whole.start), min(one.stop, whole.stop)) for one in sorted(groups)]
     inside = [one for one in inside if one.start < one.stop]
@@ -61,7 +67,7 @@ def split(whole: TimeRange, periods: Sequence[Period]) -> list[TimeRange]:
 
 
 def rounded_up(groups: Sequence[TimeRange]) -> list[TimeRange]:
-    """Extend each group by up to a second, without overlap. SHOW SHARD GROUPS truncates its end to whole seconds."""
+    """Extend each shard group by up to a second, without overlap, because SHOW SHARD GROUPS truncates end times."""
     ordered = sorted(groups)
     limits = [*(group.start for group in ordered[1:]), MAX_TIME_NS + 1]
     return [

@@ -10,7 +10,7 @@ from dsdbd.errors import STALE_RESULT
 
 @dataclass(slots=True)
 class StaleResults:
-    """The stale results of one export. ``warning`` is the server's warning about one that was accepted."""
+    """Tracks stale results during an export. ``warning`` is the server's warning for the last accepted stale result."""
 
     are_allowed: bool
     warning: str = ""

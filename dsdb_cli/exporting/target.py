@@ -1,4 +1,4 @@
-"""What a format has to do: write ranges of measurements."""
+"""The interface that each export format implements."""
 
 from __future__ import annotations
 
@@ -10,10 +10,11 @@ from dsdb_cli.exporting.ranges import TimeRange
 
 
 class Target(Protocol):
-    """A format.
+    """The writer for one export format.
 
-    ``in_sequence``: the ranges of a measurement are written one after another; without it several threads call
-    ``write`` for one measurement. ``takes_parts``: a point may come in several parts, each with some of its fields.
+    If ``in_sequence`` is true, the time ranges of a measurement are written sequentially; otherwise several threads may
+    call ``write`` for the same measurement. If ``takes_parts`` is true, a point may be written in several parts, each
+    with a subset of its fields.
     """
 
     in_sequence: bool
@@ -30,8 +31,8 @@ class Target(Protocol):
     def write(
         self, policy: Policy, measurements: Sequence[Measurement], span: TimeRange, batches: Iterable[Any]
     ) -> None:
-        """Write a range of measurements with the same columns, as ``read_points`` gives it.
+        """Write one time range of measurements with identical columns, as returned by ``read_points``.
 
-        After an error the same range may be written again, from its beginning.
+        After an error, the same range may be written again from its start.
         """
         ...

@@ -1,4 +1,7 @@
-"""The place of an export: it gets its name when it is complete, and nothing that exists is replaced unasked."""
+"""Creates the output file or directory of an export.
+
+The output gets its final name only when it is complete, and an existing file is replaced only on request.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,10 @@ STANDARD_OUTPUT = "-"
 
 @contextlib.contextmanager
 def new_file(target: str, *, overwrite: bool) -> Iterator[BinaryIO]:
-    """A file to write; an error removes it. ``-``, pipes and devices are written at once."""
+    """Yield a temporary file that is renamed to ``target`` on success and removed on error.
+
+    Standard output (``-``), pipes and devices are written directly.
+    """
     path = Path(target).expanduser()
     if target == STANDARD_OUTPUT:
         yield sys.stdout.buffer
@@ -45,7 +51,10 @@ def new_file(target: str, *, overwrite: bool) -> Iterator[BinaryIO]:
 
 @contextlib.contextmanager
 def new_directory(target: str) -> Iterator[Path]:
-    """A directory to fill; an error removes it. One that exists has to be empty."""
+    """Yield a temporary directory that is renamed to ``target`` on success and removed on error.
+
+    If ``target`` already exists, it must be an empty directory.
+    """
     if target == STANDARD_OUTPUT:
         raise ShellError("Several files cannot go to standard output: name a directory, or choose -format lines.")
     path = Path(target).expanduser()
@@ -64,6 +73,6 @@ def new_directory(target: str) -> Iterator[Path]:
 
 
 def _unfinished(path: Path) -> Path:
-    """A name beside ``path``, on the same file system."""
+    """Return a temporary path next to ``path``, on the same file system, and create its parent directory."""
     path.parent.mkdir(parents=True, exist_ok=True)
     return path.with_name(f".{path.name}.{os.getpid()}.unfinished")

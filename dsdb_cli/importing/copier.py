@@ -1,4 +1,4 @@
-"""Writes to the cluster what a source gives: counts, keeps to a rate, and remembers how far it is."""
+"""Writes the points of a source to the cluster, with rate limiting, row counts and checkpoints."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _RETRY_REPORT_INTERVAL_S = 30.0
 
 @dataclass(frozen=True, slots=True)
 class CopyOptions:
-    """How points are written. ``points_per_second`` 0: no limit."""
+    """The write settings of an import. A ``points_per_second`` of 0 means no rate limit."""
 
     consistency: str = "any"
     points_per_second: int = 0
@@ -43,7 +43,7 @@ class _Write:
 
 
 class Copier:
-    """Copies one source. If there is a ``ledger``, every point that is sent is recorded in it."""
+    """Writes the points of one source to the cluster, and records every sent point in ``ledger`` if one is given."""
 
     def __init__(
         self, client: Client, options: CopyOptions, saved: SavedPosition, report: Report, ledger: Ledger | None
@@ -61,7 +61,7 @@ class Copier:
         self._next_retry_report_s = 0.0
         self.progress = Progress()
         self._checkpoint = Progress()
-        """The progress without the rows that the source yields again if it continues at the last position."""
+        """The progress to resume from. It excludes the rows that the source yields again after the saved position."""
         self.unconfirmed = 0
         """The number of rows in failed write requests, which may or may not be stored."""
 
@@ -105,7 +105,7 @@ class Copier:
             raise
         finally:
             if isinstance(items, Generator):
-                items.close()  # it may read ahead in threads
+                items.close()  # Stop any read-ahead threads of the source.
             pool.shutdown()
             self._clients.close()
 
@@ -155,14 +155,14 @@ class Copier:
                 raise explained(refusal, points) from refusal
 
     def _report_retry(self, error: ShellError) -> None:
-        """Report why writes are repeated, at most twice a minute."""
+        """Report why writes are being retried, at most twice a minute."""
         if time.monotonic() >= self._next_retry_report_s:
             self._next_retry_report_s = time.monotonic() + _RETRY_REPORT_INTERVAL_S
             cause = error_text(error) if isinstance(error, RequestRefused) else error.message.partition("\n")[0]
             self._report.say(f"{cause.rstrip('.')}. Retrying; press Ctrl-C to stop, and run the same command later.")
 
     def _wait_for(self, left: int) -> None:
-        """Wait until at most ``left`` writes are in flight; they are counted in the order of the source."""
+        """Wait until at most ``left`` writes are in flight, and count the completed writes in source order."""
         while len(self._pending) > left or (self._pending and _succeeded(self._pending[0].future)):
             self._pending[0].future.result()
             write = self._pending.popleft()

@@ -1,4 +1,4 @@
-"""Runs the statements of an import on a cluster that may have some of what they make."""
+"""Runs the DDL statements of an import on a cluster in which some of the objects may already exist."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def define(client: Client, statement: str) -> Note | Mistake | None:
 
 
 def without_password(statement: str) -> str:
-    """Return a statement as it can be shown."""
+    """Return a statement in a form that is safe to display because it contains no password."""
     if not holds_secret(statement):
         return statement
     user = _USER.match(statement)
@@ -80,12 +80,12 @@ def alter_shard_duration(database: str, policy: str, duration: str) -> str:
 
 
 def run(client: Client, statement: str) -> str:
-    """Run a statement that may be repeated; returns the error, or nothing."""
+    """Run an idempotent statement with retries. Return the error message, or an empty string on success."""
     return retry(lambda: client.query(statement)).first_error() or ""
 
 
 def _with_copies(client: Client, statement: str) -> str:
-    """The statement, with a number of replicas where it makes a policy and has none."""
+    """Add the default retention policy's replication factor to a CREATE RETENTION POLICY statement that has none."""
     parts = _POLICY.fullmatch(statement)
     if parts is None:
         return statement
@@ -94,7 +94,7 @@ def _with_copies(client: Client, statement: str) -> str:
 
 
 def _default_policy(client: Client, database: str) -> dict[str, Any]:
-    """Return the row of SHOW RETENTION POLICIES for the default of a database; it is empty if there is no default."""
+    """Return the SHOW RETENTION POLICIES row of a database's default retention policy, or {} if there is none."""
     for result in retry(lambda: client.query(f"SHOW RETENTION POLICIES ON {database}")).results:
         for series in result.series:
             for row in series.values:

@@ -76,7 +76,7 @@ class _Preview:
         self._samples: list[str] = []
 
     def add(self, points: Points) -> None:
-        """Include a batch."""
+        """Update the time range and the sample points with a batch."""
         times = times_of(points.columns())
         self._first_ns = int(times.min(initial=self._first_ns))
         self._last_ns = int(times.max(initial=self._last_ns))
@@ -91,7 +91,7 @@ class _Preview:
                     self._samples.append(f"  {format_rfc3339nano(int(own[0]))} {shortened}")
 
     def lines(self) -> list[str]:
-        """Return the lines to print."""
+        """Return the output lines that show the time range and the sample points."""
         if not self._samples:
             return []
         first, last = format_rfc3339nano(self._first_ns), format_rfc3339nano(self._last_ns)

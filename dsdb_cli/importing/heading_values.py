@@ -1,7 +1,7 @@
-"""Database and retention policy names in headings such as ``# CONTEXT-DATABASE: name``. Pure.
+"""Quotes database and retention policy names in headings such as ``# CONTEXT-DATABASE: name``.
 
-Whitespace around a name is ignored, so a name that starts or ends with a space is enclosed in double quotes. So is a
-name that looks like such a quoted name.
+Whitespace around a name is ignored, so a name that starts or ends with a space is enclosed in double quotes. A name
+that already looks like such a quoted name is quoted again. This module performs no I/O.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Detects timestamps that suggest a wrong unit or date format. Pure."""
+"""Detects timestamps that suggest a wrong unit or date format. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -43,7 +43,7 @@ def import_source(client: Client, location: str, options: SourceOptions, copy: C
 
 
 class _Run:
-    """One import. A migration is verified with the totals of its source, and a file is verified with the ledger."""
+    """A single import run. A migration is verified against its source's totals, and a file against the ledger."""
 
     def __init__(self, client: Client, name: str, source: Source, saved: SavedPosition, ledger: Ledger) -> None:
         self._client = client
@@ -54,7 +54,7 @@ class _Run:
         self._report = Report()
 
     def run(self, start: Progress, options: CopyOptions) -> bool:
-        """Return whether the whole source is stored."""
+        """Copy and verify the source. Return True if all of its points are stored."""
         ledger = None if isinstance(self._source, Countable) else self._ledger
         copier = Copier(self._client, options, self._saved, self._report, ledger)
         start = self._check_resume(start)
@@ -152,7 +152,7 @@ def _may_have_written(error: BaseException) -> bool:
 
 
 def _key(client: Client, location: str, options: SourceOptions) -> tuple[str, ...]:
-    """Return everything that determines what is read and where it is written, including the version of each file."""
+    """Return the checkpoint key of an import: its destination, source, file versions and options."""
     path = Path(location).expanduser()
     version = hashlib.sha256()
     if path.exists():

@@ -1,4 +1,4 @@
-"""Finds the databases, retention policies and files in an export, in a directory of it, or in one of its files."""
+"""Finds the databases, retention policies and files of an export, given its root, a subdirectory or a single file."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from dsdb_cli.importing.exports.parquet_file import open_parquet
 from dsdb_cli.importing.source import Mistake, Note
 
 _LEVELS_BELOW_MANIFEST = 4
-"""The deepest file is POLICY/MEASUREMENT/day=…/FILE."""
+"""The maximum depth of a file below its manifest: POLICY/MEASUREMENT/day=…/FILE."""
 
 
 @dataclass(slots=True)
@@ -32,7 +32,7 @@ class Contents:
 
 
 def is_export(path: Path, *, is_parquet: bool) -> bool:
-    """Return whether a file is unchanged enough to be read as an export, or a directory contains part of one."""
+    """Return True if ``path`` is a file that can still be read as an export, or a directory that contains one."""
     if not path.is_dir():
         return bool(read_contents(path, is_parquet=is_parquet).files)
     if any(manifest.format == "csv" or folder.is_relative_to(path) for folder, manifest in _manifests(path)):
@@ -41,7 +41,10 @@ def is_export(path: Path, *, is_parquet: bool) -> bool:
 
 
 def read_contents(path: Path, *, is_parquet: bool) -> Contents:
-    """Examine a file or directory. ``is_parquet`` is true for a Parquet file. Raises SourceError."""
+    """Return the contents of an exported file or directory. Raises SourceError.
+
+    ``is_parquet`` is true if ``path`` is a Parquet file.
+    """
     contents = Contents()
     csv_paths = set() if is_parquet else set(_files(path, "*.csv"))
     expected: list[tuple[Path, ExportedMeasurement]] = []
@@ -105,7 +108,7 @@ def _add_parquet(contents: Contents, path: Path) -> None:
 def _add_csv(
     contents: Contents, path: Path, manifest: Manifest, policy: ExportedPolicy, measurement: ExportedMeasurement
 ) -> bool:
-    """Add a file, or report why it is skipped. Return whether it was added."""
+    """Add a CSV file to ``contents``, or record why it is skipped. Return True if it was added."""
     try:
         contents.files.append(open_csv(path, manifest, policy, measurement))
     except NotAsExported as error:

@@ -32,7 +32,7 @@ _MAX_ROW_BYTES = 64 << 20
 
 
 def open_csv(path: Path, manifest: Manifest, policy: ExportedPolicy, measurement: ExportedMeasurement) -> ExportedFile:
-    """Check that the whole file matches its manifest. Raises NotAsExported."""
+    """Open an exported CSV file. Raise NotAsExported if any part of it does not match the manifest."""
 
     def batches() -> Iterator[Batch]:
         return _batches(path, measurement.columns, escaped=manifest.escaped)
@@ -71,7 +71,10 @@ def _batches(path: Path, columns: Sequence[ExportedColumn], *, escaped: bool) ->
 
 
 def _blocks(file: BinaryIO) -> Iterator[bytes]:
-    """Split a file between rows. Arrow's streaming reader can lose the LF of a quoted CR LF between two blocks."""
+    """Yield blocks of a CSV file that end at row boundaries.
+
+    Arrow's streaming reader is not used, because it can lose the LF of a quoted CR LF that spans two blocks.
+    """
     rest = file.read(len(codecs.BOM_UTF8)).removeprefix(codecs.BOM_UTF8)
     while chunk := file.read(_BLOCK_BYTES):
         text = rest + chunk

@@ -16,7 +16,7 @@ Batch = tuple[Int64s, Sequence[Any]]
 
 @dataclass(frozen=True, slots=True)
 class ExportedFile:
-    """A file, the origin of its points, and a function that reads them."""
+    """An exported file, with its database, retention policy and measurement, and a function that reads its points."""
 
     path: Path
     database: str

@@ -28,7 +28,7 @@ class ExportedColumn(msgspec.Struct, frozen=True):
 
 
 class ExportedMeasurement(msgspec.Struct, frozen=True):
-    """A measurement. ``path`` is its CSV file or Parquet directory, relative to the manifest."""
+    """An exported measurement. ``path`` is its CSV file or Parquet directory, relative to the manifest."""
 
     name: str
     path: str
@@ -82,7 +82,7 @@ def read_manifest(path: Path) -> Manifest:
 
 
 def create_statement(database: str, policy: str, options: str, *, is_default: bool) -> str:
-    """Return the statement that creates a retention policy. For the default one, it also creates the database."""
+    """Return the statement that creates a retention policy, and also its database if ``is_default`` is true."""
     if is_default:
         return f"CREATE DATABASE {quote_identifier(database)} WITH {options} NAME {quote_identifier(policy)}"
     return f"CREATE RETENTION POLICY {quote_identifier(policy)} ON {quote_identifier(database)} {options}"

@@ -65,7 +65,7 @@ def _column(field: Any) -> ExportedColumn:
 
 
 def _policy(database: str, name: str, definition: str) -> ExportedPolicy:
-    """Parse the statement in a file's metadata, which is never run as it is."""
+    """Parse the retention policy from the statement in a file's metadata. The statement itself is never executed."""
     is_default = definition.startswith("CREATE DATABASE")
     for match in re.finditer(POLICY_OPTIONS, definition):
         if create_statement(database, name, match[0], is_default=is_default) == definition:

@@ -37,9 +37,10 @@ def open_source(found: Input, options: SourceOptions) -> ExportSource:
 
 
 class ExportSource:
-    """Reads the files in a fixed order. A position is the number of a step and of the last batch read in it.
+    """An import source that reads the files of a DSDB export in a fixed order.
 
-    A step reads one file. The files of a retention policy with periods are read once for each shard duration.
+    A resume position consists of a step number and the number of the last batch read in that step. Each step reads one
+    file. If a retention policy had several shard durations, its files are read once per duration.
     """
 
     def __init__(self, path: Path, contents: Contents, options: SourceOptions) -> None:

@@ -41,7 +41,7 @@ def unpack(archive: Path, opened: ExitStack, report: Report) -> Iterator[OpenFil
         with _open(archive) as stream, tarfile.open(fileobj=stream, mode="r|") as members:
             for member in members:
                 if (content := members.extractfile(member)) is not None:
-                    file = opened.enter_context(tempfile.TemporaryFile())  # noqa: SIM115 - closed with the others
+                    file = opened.enter_context(tempfile.TemporaryFile())  # noqa: SIM115 - closed by the ExitStack
                     _copy(content, file)
                     os.utime(file.fileno(), (member.mtime, member.mtime))
                     yield OpenFile(f"{archive}/{Path(member.name).name}", file)
@@ -62,7 +62,7 @@ def _open(archive: Path) -> Any:
 def _copy(content: IO[bytes], file: IO[bytes]) -> None:
     try:
         shutil.copyfileobj(content, file, _PIECE_BYTES)
-        file.seek(0)  # which also flushes the buffer
+        file.seek(0)  # This also flushes the buffer.
     except OSError as error:
         if error.errno != errno.ENOSPC:
             raise

@@ -50,7 +50,7 @@ def find_backups(path: Path) -> InfluxdbFiles | None:
 
 
 def _archives(path: Path, names: Sequence[str], metadata_names: Sequence[str]) -> dict[int, list[Archive]]:
-    """Return the archives of each shard, the oldest first."""
+    """Return the archives of each shard, oldest first."""
     # A legacy backup starts with its metadata, and only the modification time shows when that was.
     starts_s = [_modified_s(path / name) for name in metadata_names if name.startswith("meta.")]
     found: dict[int, list[Archive]] = {}
@@ -143,7 +143,7 @@ def _empty_shards(
 
 
 def _check_manifests(path: Path, names: Sequence[str]) -> Iterator[Mistake]:
-    """Yield the files that a manifest lists and that do not exist, and the backups that have no manifest."""
+    """Yield an error for each backup without a valid manifest, and for each listed file that is missing."""
     present = set(names)
     for stamp in sorted({found[1] for name in names if (found := _PORTABLE.fullmatch(name))}):
         if stamp + _MANIFEST not in present:

@@ -30,7 +30,7 @@ def find_files(path: Path) -> InfluxdbFiles | None:
 
 
 def directory_around(path: Path) -> Path | None:
-    """Return the directory of InfluxDB that contains a path. Raises SourceError, OSError."""
+    """Return the InfluxDB data or backup directory that contains ``path``, or None. Raises SourceError, OSError."""
     path = path.absolute()
     for part in (path, *path.parents):
         if part.name in _PARTS and _data_directory(part.parent):
@@ -39,7 +39,7 @@ def directory_around(path: Path) -> Path | None:
 
 
 def _data_directory(path: Path) -> InfluxdbFiles | None:
-    """Read ``/var/lib/influxdb``, or its directory ``data``."""
+    """Return the files of a data directory, given either its root (``/var/lib/influxdb``) or its ``data`` directory."""
     root = path if (path / "data").is_dir() else path.parent if path.name == "data" else None
     if root is None:
         return None

@@ -37,7 +37,7 @@ from dsdb_cli.importing.source import Item, Mistake, Note, Points, SourceError, 
 
 
 def recognise(found: Input) -> bool:
-    """Return whether the input is a directory with files of InfluxDB. Raises SourceError for a part of one."""
+    """Return True if the input is an InfluxDB data or backup directory. Raise SourceError if it is inside one."""
     if found.path is None:
         return False
     if found.path.is_dir() and _find(found.path) is not None:
@@ -65,9 +65,9 @@ def _find(path: Path) -> InfluxdbFiles | None:
 
 
 class _Position(NamedTuple):
-    """How far an import is: the shard, the start of a batch in it, and the copied lines of that batch.
+    """The resume position of an import: a shard, the start of a batch in it, and the number of lines copied.
 
-    ``now_ns`` is the time at which the import started, which determines the expired points.
+    ``now_ns`` is the time at which the import started, which determines which points have expired.
     """
 
     now_ns: int
@@ -117,7 +117,7 @@ class _Selection:
         )
 
     def _databases(self, listed: Sequence[Database]) -> list[Database]:
-        """Return the databases of the metadata, and the retention policies that only have files."""
+        """Return the selected databases from the metadata, adding retention policies that are known only from files."""
         found = {database.name: database for database in listed if self._is_wanted(database.name)}
         for shard in self.shards:
             database = found.setdefault(shard.database, Database(shard.database, shard.policy))
@@ -131,7 +131,7 @@ class _Selection:
 
 
 class DirectorySource:
-    """Reads one directory."""
+    """An import source that reads an InfluxDB 1.x data directory or backup directory."""
 
     def __init__(self, path: Path, options: SourceOptions, now_ns: int) -> None:
         self._path = path
@@ -143,15 +143,15 @@ class DirectorySource:
         self._recoded = ""
         self._tally = Tally()
         self._tallied: dict[ShardFiles, int] = {}
-        """The size of each shard of which ``_tally`` has everything that the indexes of its files list."""
+        """The size of each shard whose indexed fields are all included in ``_tally``."""
 
     def read(self, after: str = "") -> Iterator[Item]:
-        """Read the statements, and then the points shard by shard."""
+        """Yield the DDL statements and then the points, shard by shard, resuming after the position ``after``."""
         position = _Position(*json.loads(after)) if after else _Position(self._now_ns)
         self._now_ns = position.now_ns
         self._tally, self._tallied = Tally(), {}
         selection = _Selection(self._path, self._options)
-        # The saved progress of an interrupted import already counts the mistakes.
+        # The saved progress of an interrupted import already includes these errors.
         yield from (remark for remark in selection.remarks if not after or isinstance(remark, Note))
         yield from define_databases(selection.databases)
         sizes = {shard.target: shard.size_bytes or 1 for shard in selection.shards}
@@ -215,7 +215,7 @@ class DirectorySource:
         return max(self._options.since_ns, now_ns - policy.duration_ns if policy.duration_ns else FIRST_NS)
 
     def _points(self, shard: ShardFiles, policy: Policy, begin: _Position) -> Iterator[Points]:
-        """Yield the points of a shard from ``begin`` on. Their ``read`` is the share of the shard."""
+        """Yield the points of a shard from position ``begin``. ``Points.read`` is the fraction of the shard read."""
         first_ns, done = self._first_ns(policy, self._now_ns), begin.lines
         place = f"{shard.database}.{shard.policy}"
         size_bytes, copied = shard.size_bytes, set()
@@ -234,7 +234,7 @@ class DirectorySource:
                 if skipped := batch.cells.skipped:
                     cause = f"{skipped} values are infinite, NaN, or integers above {(1 << 63) - 1}"
                     self._remarks.append(Mistake(f"{place}, shard {shard.number}", cause))
-                del batch  # the decoded values take more memory than their lines
+                del batch  # The decoded values use more memory than the line protocol.
                 for body in bodies(lines, done):
                     done += body.length
                     text = json.dumps(position._replace(lines=done))

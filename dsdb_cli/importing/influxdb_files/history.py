@@ -29,14 +29,18 @@ from dsdb_cli.importing.influxdb_files.write_ahead_log import Report
 _TOP_LEVEL = 4
 """Files with this or a higher sequence number are not necessarily merged with their neighbours."""
 _SMALLEST_GROUP = 4
-"""The number of generations that a regular compaction merges at least."""
+"""The minimum number of generations that a regular compaction merges."""
 _VALUES_PER_BLOCK = 1000
 _ADD_BACKUP = "add the full backup and all incremental backups to this directory"
 
 
 @dataclass(slots=True, eq=False)
 class _File:
-    """``replaced_by`` is the file that makes this file obsolete, unless ``-start`` or ``-end`` filtered that file."""
+    """A TSM file from one archive of a shard.
+
+    ``replaced_by`` identifies the newer file that makes this file obsolete, unless the newer file was filtered by
+    ``-start`` or ``-end``.
+    """
 
     order: Order
     archive: int
@@ -45,18 +49,19 @@ class _File:
 
     @property
     def version(self) -> tuple[int, float]:
-        """The size and the modification time."""
+        """The size and modification time of the file, which identify its version."""
         status = os.fstat(self.tsm.file.fileno())
         return status.st_size, status.st_mtime
 
 
 @dataclass(slots=True)
 class History:
-    """The files of a shard, the oldest first, and how certain they are.
+    """The reconstructed TSM files of a shard, oldest first, with flags that describe any uncertainty.
 
-    ``uses_older``: the newest backup does not have all of these files. ``omits_older``: an older backup has points at
-    the start or end of the shard that are taken to be deleted, because a newer, compacted file does not have them.
-    ``may_restore``: such points are kept, because ``-start`` or ``-end`` may be the reason.
+    ``uses_older`` is true if some of the files are not in the newest backup. ``omits_older`` is true if an older backup
+    has points at the start or end of the shard that are assumed to be deleted, because a newer, compacted file does not
+    contain them. ``may_restore`` is true if such points are kept instead, because the newer backup may have been
+    filtered with ``-start`` or ``-end``.
     """
 
     files: list[TsmFile] = field(default_factory=list)
@@ -74,7 +79,7 @@ class _Coverage:
 
     @cached_property
     def ranges(self) -> dict[bytes, tuple[int, int]]:
-        """The first and the last time of each key."""
+        """The first and last timestamp of each key in the archive."""
         found: dict[bytes, tuple[int, int]] = {}
         for file in self.files:
             for key, blocks in _index(file.tsm):
@@ -115,7 +120,11 @@ class _Coverage:
         return (inside[0].first_ns, inside[-1].last_ns) if inside else None
 
     def continues(self, older: TsmFile) -> bool:
-        """Return whether most keys that both sides have start in the first half of their range in an older file."""
+        """Return True if the archive appears to include the data of an older TSM file.
+
+        This is assumed if, for most shared keys, the archive covers the midpoint of the key's time range in the older
+        file.
+        """
         votes = 0
         for key, blocks in _index(older):
             if (found := self.ranges.get(key)) is not None:
@@ -124,7 +133,7 @@ class _Coverage:
 
 
 def reconstruct(archives: Sequence[Archive], opened: ExitStack, report: Report) -> History:
-    """Unpack the archives of a shard, the oldest first. Missing and corrupt files are reported."""
+    """Unpack the archives of a shard, oldest first, and return its TSM files. Report missing and corrupt files."""
     history = History()
     held: list[_File] = []
     orphans: dict[Order, Archive] = {}
@@ -197,7 +206,10 @@ def _overlap(older: TsmFile, newer: TsmFile) -> bool:
 
 
 def _hide_replaced(older: TsmFile, newer: _Coverage, trimmed: set[bytes]) -> bool:
-    """Delete the time ranges of a file that a newer archive has completely. Returns whether anything may remain."""
+    """Mark as deleted the time ranges of an older file that a newer archive fully covers.
+
+    Return True if the older file may still contain other values.
+    """
     has_rest = False
     for key, blocks in _index(older):
         first_ns, last_ns = blocks[0].first_ns, blocks[-1].last_ns
@@ -237,7 +249,7 @@ def _report_gaps(held: Sequence[_File], generations: set[int], orphans: dict[Ord
 
 
 def _index(file: TsmFile) -> Iterator[tuple[bytes, list[BlockPlace]]]:
-    with suppress(DamagedFile):  # reported when the file is read
+    with suppress(DamagedFile):  # The corruption is reported when the file's points are read.
         yield from ((key, blocks) for key, blocks in file.fields() if blocks)
 
 

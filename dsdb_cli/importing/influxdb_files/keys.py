@@ -10,14 +10,15 @@ from dsdbd.errors import CorruptData
 from dsdbd.model.series import Series, parse_key
 
 _UNUSUAL = re.compile(rb"\\(?! )|[\n\r\t\0]|\A#")
-"""Matches in every series key that may need more than to be copied. An escaped space is common and harmless."""
+"""Matches every series key that may need conversion. Escaped spaces are common and can be copied unchanged."""
 _SEPARATORS = re.compile(rb"((?<!\\)[,=])")
 
 
 class Name(NamedTuple):
-    """The line protocol of a series or of a field key, and why it cannot be copied.
+    """A series key or field key converted to line protocol.
 
-    ``plain`` is the name of the measurement or of the field. ``recoded`` is the name if it was not UTF-8.
+    ``plain`` is the unescaped measurement or field name. ``problem`` is the reason why the key cannot be imported, if
+    any. ``recoded`` is the converted name if the original was not valid UTF-8.
     """
 
     text: bytes
@@ -27,7 +28,7 @@ class Name(NamedTuple):
 
 
 def series_name(key: bytes) -> Name:
-    """Convert a series key, which is stored with its escapes."""
+    """Convert a TSM series key, which is stored escaped, to line protocol."""
     try:
         text, recoded = key.decode(), ""
     except UnicodeDecodeError:
@@ -44,6 +45,6 @@ def series_name(key: bytes) -> Name:
 
 
 def field_name(key: bytes) -> Name:
-    """Convert a field key, which is stored without escapes."""
+    """Convert a TSM field key, which is stored unescaped, to line protocol."""
     name = text_of(key)
     return Name(field_key(name).encode() + b"=", name, field_problem(name), "" if name.encode() == key else name)

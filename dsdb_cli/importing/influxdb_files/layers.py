@@ -1,4 +1,4 @@
-"""Sorts the files of a shard: TSM files with their tombstones, the oldest first, and the write-ahead log."""
+"""Classifies and orders the files of an InfluxDB shard: TSM files, their tombstones, and WAL segments."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Writes fields of points as line protocol: those of one series and time together in a line."""
+"""Formats decoded field values as line protocol, with one line for each series and timestamp."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _OFFSET = pa.int32()
 
 
 class Cells(NamedTuple):
-    """Values of one type: ``keys`` has the number of the key of each."""
+    """Field values of one type. ``keys`` contains the index of each value's TSM key."""
 
     type: BlockType
     keys: NDArray[np.int64]
@@ -31,14 +31,14 @@ class Cells(NamedTuple):
 
 
 class Body(NamedTuple):
-    """Some lines that follow each other."""
+    """A request body that consists of ``length`` consecutive lines."""
 
     text: bytes
     length: int
 
 
 class KeyTotal(NamedTuple):
-    """The number of values of a field in one series, and the sum of those that are numbers."""
+    """The number of values of a field in one series, and their sum if the field is numeric."""
 
     measurement: str
     field: str
@@ -48,7 +48,7 @@ class KeyTotal(NamedTuple):
 
 
 class Totals(NamedTuple):
-    """The totals of each key of a batch, and the first and the last time of the batch."""
+    """The count and sum for each key of a batch, and the batch's first and last timestamp."""
 
     keys: Sequence[KeyTotal] = ()
     first_ns: int = 0
@@ -56,11 +56,11 @@ class Totals(NamedTuple):
 
 
 class MergedCells:
-    """Cells in the order of series and time. Of two cells with the same key and time, the last one is kept.
+    """Field values sorted by series and time. If two values have the same key and timestamp, the last one wins.
 
-    ``keys`` must be sorted, so that the keys of a series are adjacent. Values are omitted if line protocol cannot
-    express them (``skipped`` counts these) or their names (``problems`` describes these). ``recoded`` is an example of
-    the text that was not UTF-8.
+    ``keys`` must be sorted, so that the keys of a series are adjacent. A value is omitted if line protocol cannot
+    represent the value (counted in ``skipped``) or its name (described in ``problems``). ``recoded`` is an example of a
+    string that was not valid UTF-8.
     """
 
     def __init__(self, cells: Sequence[Cells], keys: Sequence[bytes]) -> None:
@@ -143,7 +143,7 @@ class MergedCells:
 
 
 def bodies(lines: Any, done: int) -> Iterator[Body]:
-    """Divide lines into bodies of requests, behind the first ``done`` ones."""
+    """Split lines into request bodies, skipping the first ``done`` lines."""
     _, offsets, data = lines.buffers()
     stops = np.frombuffer(offsets, np.int32, len(lines) + 1) if len(lines) else np.zeros(1, np.int32)
     while done < len(lines):
@@ -170,7 +170,10 @@ def _split_keys(keys: Sequence[bytes]) -> tuple[list[Name], list[Name], NDArray[
 
 
 def _expressible(cells: Cells) -> NDArray[np.bool_]:
-    """Return which values line protocol can express. DSDB has no unsigned integers, so these must fit a signed one."""
+    """Return a mask of the values that line protocol can represent.
+
+    DSDB has no unsigned integers, so unsigned values must fit in a signed 64-bit integer.
+    """
     if cells.type is BlockType.FLOAT:
         return np.asarray(np.isfinite(cells.values))
     return np.asarray(cells.values >= 0) if cells.type is BlockType.UNSIGNED else np.ones(len(cells.keys), np.bool_)

@@ -1,4 +1,4 @@
-"""Reads the metadata of InfluxDB 1.x, a protobuf message: ``meta.db``, or that file as a backup has it."""
+"""Reads InfluxDB 1.x metadata, a protobuf message, from ``meta.db`` or from its copy in a backup."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from dsdb_cli.importing.schema import Database, Policy, ShardGroup, User
 from dsdb_cli.importing.source import Mistake
 
 Message: TypeAlias = "dict[int, list[int | bytes]]"
-"""The values of each field of a protobuf message, by its number."""
+"""A decoded protobuf message: the values of each field, by field number."""
 
 _BACKUP_HEADER = (0x59590101).to_bytes(8)
 _NUMBER, _EIGHT_BYTES, _BYTES, _FOUR_BYTES = 0, 1, 2, 5
 _PRIVILEGES = {1: "READ", 2: "WRITE", 3: "ALL"}
 
-# Numbers of fields in the messages of InfluxDB's meta.proto; the name of anything is its first one.
+# Field numbers from InfluxDB's meta.proto. In every message that has a name, the name is field 1.
 _NAME = 1
 _INDEX, _CLUSTER_ID, _DATABASES, _USERS, _MAX_SHARD_ID = 2, 3, 5, 6, 9
 _DEFAULT_POLICY, _POLICIES, _CONTINUOUS_QUERIES = 2, 3, 4
@@ -30,7 +30,7 @@ _PRIVILEGE = 2
 
 @dataclass(frozen=True, slots=True)
 class Metadata:
-    """The metadata of a server. ``index`` increases with every change."""
+    """The metadata of an InfluxDB server. ``index`` increases with every change."""
 
     databases: list[Database]
     users: list[User]
@@ -62,17 +62,18 @@ def load_metadata(file: Path | None, directory: Path | None = None) -> Metadata 
 
 
 def is_backup_of_metadata(path: Path) -> bool:
-    """Whether `influxd backup` without ``-portable`` wrote a file ``meta.00``. Raises OSError."""
+    """Return True if a ``meta.00`` file was written by `influxd backup` without ``-portable``. Raises OSError."""
     with path.open("rb") as file:
         return file.read(len(_BACKUP_HEADER)) == _BACKUP_HEADER
 
 
 def read_metadata(data: bytes) -> Metadata:
-    """Decode the metadata. Raises DamagedBlock."""
+    """Decode the protobuf metadata of InfluxDB. Raise DamagedBlock if it is invalid."""
     if data.startswith(_BACKUP_HEADER):  # influxd backup without -portable: the length follows, then the message
         data = data[16 : 16 + int.from_bytes(data[8:16])]
     message = _read(data)
-    if message.get(1) and isinstance(message[1][0], bytes):  # influxd backup -portable wraps it once more
+    # Influxd backup -portable wraps the metadata in another message
+    if message.get(1) and isinstance(message[1][0], bytes):
         message = _read(message[1][0])
     if _CLUSTER_ID not in message:
         raise DamagedBlock("it is not metadata of InfluxDB 1.x")

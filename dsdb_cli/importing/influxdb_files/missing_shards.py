@@ -40,7 +40,7 @@ def missing_shards(path: Path, metadata: Metadata, found: Collection[int], *, is
 
 
 def shard_list(numbers: Iterable[int]) -> str:
-    """Return a text such as ``shards 3, 4``."""
+    """Format shard IDs for a message, such as ``shards 3, 4``."""
     ordered = sorted(numbers)
     more = f" and {len(ordered) - _MAX_NAMED:,} more" if len(ordered) > _MAX_NAMED else ""
     return f"shard{'' if len(ordered) == 1 else 's'} {', '.join(map(str, ordered[:_MAX_NAMED]))}{more}"

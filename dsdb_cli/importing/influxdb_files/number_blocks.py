@@ -1,7 +1,8 @@
-"""Decodes the whole numbers of TSM blocks, which are times and integers: differences, most of them packed.
+"""Decodes the delta-encoded timestamps and integers of TSM blocks.
 
-The first byte of a block says how its differences are stored: each in eight bytes, packed by simple8b (a word of 64
-bits has a selector of four bits, and as many numbers of equal width as fit), or as one difference that repeats.
+The first byte of a block specifies how its deltas are stored: uncompressed in eight bytes each, packed with simple8b
+(each 64-bit word has a 4-bit selector followed by as many equal-width integers as fit), or run-length encoded as one
+repeated delta.
 """
 
 from __future__ import annotations
@@ -13,9 +14,9 @@ from numpy.typing import NDArray
 
 RAW, PACKED, REPEATED = 0, 1, 2
 MAX_BLOCK_POINTS = 100_000
-"""InfluxDB writes 1000 points in a block, since 1.12 up to 10,000; whoever sets it higher stays below this."""
+"""A sanity limit for the points in a block. InfluxDB writes 1,000 per block, or up to 10,000 since version 1.12."""
 
-_HEAD_BYTES = 9  # how it is stored, then the first number
+_HEAD_BYTES = 9  # the encoding byte and the first value
 _WORD_BYTES = 8
 _WORD_COUNTS = (240, 120, 60, 30, 20, 15, 12, 10, 8, 7, 6, 5, 4, 3, 2, 1)
 _WORD_WIDTHS = (0, 0, 1, 2, 3, 4, 5, 6, 7, 8, 10, 12, 15, 20, 30, 60)
@@ -24,11 +25,11 @@ _MODULUS = 1 << 64
 
 
 class DamagedBlock(ValueError):
-    """The bytes of a block are not what InfluxDB writes; the message says why."""
+    """A TSM block is corrupt. The message contains the reason."""
 
 
 def read_varint(data: bytes, start: int) -> tuple[int, int]:
-    """A number of variable length, and where the next byte is. Raises DamagedBlock."""
+    """Decode the varint at ``start``, and return its value and the offset of the next byte. Raises DamagedBlock."""
     value = shift = 0
     for place in range(start, min(start + 10, len(data))):
         value |= (data[place] & 0x7F) << shift
@@ -39,7 +40,10 @@ def read_varint(data: bytes, start: int) -> tuple[int, int]:
 
 
 def count_numbers(block: bytes, *, times: bool) -> int:
-    """How many numbers a block holds. A block of ``times`` counts repeated ones in another way than one of integers."""
+    """Return the number of values in a timestamp block (if ``times`` is true) or an integer block.
+
+    The two block types store the length of a run differently.
+    """
     if len(block) < _HEAD_BYTES:
         raise DamagedBlock("it is too short")
     encoding = block[0] >> 4
@@ -58,21 +62,21 @@ def count_numbers(block: bytes, *, times: bool) -> int:
 
 
 def decode_times(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArray[np.int64]:
-    """The times of all blocks, one after the other; ``counts`` says how many each has."""
+    """Return the concatenated timestamps of all blocks. ``counts`` is the number of timestamps in each block."""
     return _running_sums(_differences(blocks, counts), counts)
 
 
 def decode_integers(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArray[np.int64]:
-    """The integers of all blocks. Raises DamagedBlock if a block has another number of them than ``counts`` says."""
+    """Return the concatenated integers of all blocks. Raise DamagedBlock if their lengths differ from ``counts``."""
     if [count_numbers(block, times=False) for block in blocks] != counts.tolist():
         raise DamagedBlock("it has more times than values, or fewer")
     coded = _differences(blocks, counts)
-    # The sign is the lowest bit, so that small negative numbers are small numbers, too.
+    # Undo the zigzag encoding, which stores the sign in the lowest bit.
     return _running_sums((coded >> np.uint64(1)) ^ (np.uint64(0) - (coded & np.uint64(1))), counts)
 
 
 def _differences(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArray[np.uint64]:
-    """The first number of each block as it is, then the differences."""
+    """Return the first value of each block, followed by the block's deltas."""
     found = np.empty(int(counts.sum()), np.uint64)
     packed: list[tuple[int, int, int]] = []
     words: list[bytes] = []
