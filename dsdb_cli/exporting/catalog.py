@@ -83,7 +83,7 @@ def read_catalog(client: Client, database: str, policy: str, stale: StaleResults
     """
     databases = [row[0] for row in _rows(client, "SHOW DATABASES")]
     if database and database not in databases:
-        raise ShellError(f'There is no database "{database}": SHOW DATABASES lists them.')
+        raise ShellError(f'Database "{database}" does not exist. Run SHOW DATABASES to list the databases.')
     groups = _shard_groups(client)
     catalog = {}
     for owner in [database] if database else [name for name in databases if name != _INTERNAL]:
@@ -95,7 +95,7 @@ def read_catalog(client: Client, database: str, policy: str, stale: StaleResults
                 if one.is_default or policy in ("", one.name)
             ]
     if not catalog and policy:
-        raise ShellError(f'No database that is exported has a retention policy "{policy}".')
+        raise ShellError(f'None of the exported databases has a retention policy "{policy}".')
     return catalog
 
 

@@ -96,7 +96,7 @@ class Exporter:
             nonlocal points
             for batch in read_points(self._own.client, policy, bunch, span, self._stale):
                 if self._stopped.is_set():
-                    raise ShellError("The export was ended.")
+                    raise ShellError("The export was stopped.")
                 points += batch.num_rows
                 yield batch
 
@@ -104,7 +104,7 @@ class Exporter:
         return points
 
     def _tell_retry(self, error: ShellError) -> None:
-        self._report.say(f"{error.message}\nThis part is read again.")
+        self._report.say(f"{error.message}\nRetrying this part of the export.")
 
 
 def bunched(measurements: Sequence[Measurement], *, takes_parts: bool) -> Iterator[Sequence[Measurement]]:

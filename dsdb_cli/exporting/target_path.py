@@ -34,9 +34,9 @@ def new_file(target: str, *, overwrite: bool) -> Iterator[BinaryIO]:
             yield stream
         return
     if path.is_dir():
-        raise ShellError(f"{target} is a directory: name a file in it.")
+        raise ShellError(f"{target} is a directory: specify a file name.")
     if path.exists() and not overwrite:
-        raise ShellError(f"{target} exists: choose another name, or give -overwrite to replace it.")
+        raise ShellError(f"{target} exists: choose another name, or use -overwrite to replace it.")
     unfinished = _unfinished(path)
     try:
         with unfinished.open("wb") as file:
@@ -56,12 +56,12 @@ def new_directory(target: str) -> Iterator[Path]:
     If ``target`` already exists, it must be an empty directory.
     """
     if target == STANDARD_OUTPUT:
-        raise ShellError("Several files cannot go to standard output: name a directory, or choose -format lines.")
+        raise ShellError("Cannot write multiple files to standard output: specify a directory, or use -format lines.")
     path = Path(target).expanduser()
     if path.exists() and not path.is_dir():
-        raise ShellError(f"{target} is a file: this format fills a directory, so choose another name.")
+        raise ShellError(f"{target} is a file, but this format writes a directory: choose another name.")
     if path.exists() and any(path.iterdir()):
-        raise ShellError(f"{target} has files in it: choose a new name; an export replaces no directory.")
+        raise ShellError(f"{target} is not empty: choose a new name, because an export never replaces a directory.")
     unfinished = _unfinished(path)
     try:
         unfinished.mkdir()

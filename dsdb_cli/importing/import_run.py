@@ -34,7 +34,9 @@ def import_source(client: Client, location: str, options: SourceOptions, copy: C
     """Import one source and return whether all of it is stored. Raises ShellError if nothing was written."""
     name = shown_location(location)
     if name.rstrip("/") == client.endpoint.url:
-        raise UsageError(f"{name} is the cluster itself: -host names the one that gets the points")
+        raise UsageError(
+            f"{name} is the destination cluster itself: use -host to specify the cluster that receives the points"
+        )
     saved = SavedPosition(Path(_POSITIONS_DIRECTORY).expanduser(), _key(client, name, options))
     start = saved.load()
     source = open_source(location, replace(options, now_ns=start.started_ns))

@@ -50,7 +50,7 @@ def unpack(archive: Path, opened: ExitStack, report: Report) -> Iterator[OpenFil
             if not _END_BYTES <= stream.tell() - members.offset <= _END_BYTES + tarfile.RECORDSIZE:
                 raise tarfile.ReadError("it does not end after its last readable file")
     except ARCHIVE_ERRORS as error:
-        report(str(archive), 0, f"the archive is damaged, and what follows in it is lost: {error}")
+        report(str(archive), 0, f"the archive is corrupt, and the rest of its contents cannot be read: {error}")
     except OSError as error:
         report(str(archive), 0, f"it cannot be read: {error.strerror or error}")
 
@@ -67,6 +67,6 @@ def _copy(content: IO[bytes], file: IO[bytes]) -> None:
         if error.errno != errno.ENOSPC:
             raise
         raise SourceError(
-            f"No room to unpack a shard in {tempfile.gettempdir()}: {error.strerror}. "
-            "Set TMPDIR to a directory with twice as much free space as the largest shard takes."
+            f"Not enough space to unpack a shard in {tempfile.gettempdir()}: {error.strerror}. Set TMPDIR to a "
+            "directory with free space of at least twice the size of the largest shard."
         ) from error

@@ -41,7 +41,7 @@ def find_backups(path: Path) -> InfluxdbFiles | None:
     shards = _shards(path, archives, metadata, remarks)
     if not archives and not is_portable:
         remarks.append(
-            Remark(Note(f"{path} has no points: without -portable or -database, influxd backup copies none."))
+            Remark(Note(f"{path} has no points: influxd backup copies points only with -portable or -database."))
         )
     elif metadata is not None:
         has_legacy = any(map(_LEGACY.fullmatch, names))
@@ -172,4 +172,4 @@ def _ignored(path: Path) -> Iterator[Note]:
     ]
     if names:
         more = f" and {len(names) - _MAX_NAMED:,} more" if len(names) > _MAX_NAMED else ""
-        yield Note(f"Not read, because not part of a backup in {path}: {', '.join(names[:_MAX_NAMED])}{more}")
+        yield Note(f"Skipped in {path} because they are not part of a backup: {', '.join(names[:_MAX_NAMED])}{more}")

@@ -48,7 +48,7 @@ def _data_directory(path: Path) -> InfluxdbFiles | None:
     for entry in (entry for part in _PARTS for entry in _policy_entries(root / part)):
         place = entry.parent.parent.name, entry.parent.name
         if not entry.name.isdecimal():
-            remarks.append(Remark(Note(f"Not read, because it is not a shard: {entry}"), *place))
+            remarks.append(Remark(Note(f"Skipped because it is not a shard: {entry}"), *place))
         elif entry.is_dir():
             files = sorted(file for file in entry.iterdir() if not file.is_dir())
             found.setdefault((*place, int(entry.name)), []).extend(files)
@@ -57,7 +57,10 @@ def _data_directory(path: Path) -> InfluxdbFiles | None:
     if not found:
         return None
     if not (root / "wal").is_dir():
-        cause = "the directory is missing, and with it the newest points. Create a link to the wal-dir of influxdb.conf"
+        cause = (
+            "the directory is missing, so the newest points are missing too. Create a link to the wal-dir that "
+            "is set in influxdb.conf"
+        )
         remarks.append(Remark(Mistake(str(root / "wal"), cause)))
     shards = tuple(ShardFiles(*target, tuple(paths)) for target, paths in sorted(found.items()))
     file = root / "meta" / "meta.db"

@@ -44,7 +44,9 @@ def recognise(found: Input) -> bool:
         return True
     with suppress(OSError):
         if whole := directory_around(found.path):
-            raise SourceError(f"{found.location} is a part of what InfluxDB stores: import the whole of it, {whole}.")
+            raise SourceError(
+                f"{found.location} is only part of an InfluxDB directory: import the whole directory, {whole}."
+            )
     return False
 
 
@@ -60,7 +62,7 @@ def _find(path: Path) -> InfluxdbFiles | None:
     except OSError as error:
         raise SourceError(f"Cannot read {error.filename or path}: {error.strerror or error}") from error
     if files is None and (path / "meta.00").exists():
-        raise SourceError(f"{path} is a backup of DSDB: 'dsdb restore {path}' brings it back.")
+        raise SourceError(f"{path} is a DSDB backup: restore it with 'dsdb restore {path}'.")
     return files
 
 
@@ -93,7 +95,7 @@ class _Selection:
     def __init__(self, path: Path, options: SourceOptions) -> None:
         files = _find(path)
         if files is None:
-            raise SourceError(f"{path} no longer has any files of InfluxDB.")
+            raise SourceError(f"{path} no longer contains any InfluxDB files.")
         self._options = options
         self.shards = [shard for shard in files.shards if self._is_wanted(shard.database, shard.policy)]
         self.remarks = [remark.message for remark in files.remarks if self._is_wanted(remark.database, remark.policy)]

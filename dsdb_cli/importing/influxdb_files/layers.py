@@ -45,7 +45,7 @@ def read_files(
         elif found := _TOMBSTONE.fullmatch(name):
             deleted[int(found[1]), int(found[2])], whole = read_tombstones(each.file.read())
             if not whole:
-                report(each.name, 0, "this list of deletions is damaged, so deleted points may come back")
+                report(each.name, 0, "this tombstone file is corrupt, so deleted points may reappear")
         elif _UNKNOWN_DATA.fullmatch(name):
             report(each.name, 0, "the file is not read, because InfluxDB does not use this name")
     opened = {}
@@ -53,5 +53,5 @@ def read_files(
         try:
             opened[order] = TsmFile(each.name, each.file, deleted.get(order, {}))
         except DamagedFile as error:
-            report(each.name, error.offset, f"the file is damaged: {error}")
+            report(each.name, error.offset, f"the file is corrupt: {error}")
     return opened, deleted, [each for _, each in sorted(log.items())]

@@ -76,7 +76,7 @@ def read_metadata(data: bytes) -> Metadata:
     if message.get(1) and isinstance(message[1][0], bytes):
         message = _read(message[1][0])
     if _CLUSTER_ID not in message:
-        raise DamagedBlock("it is not metadata of InfluxDB 1.x")
+        raise DamagedBlock("it is not InfluxDB 1.x metadata")
     return Metadata(
         [_database(found) for found in _messages(message, _DATABASES)],
         [_user(found) for found in _messages(message, _USERS)],
@@ -135,9 +135,9 @@ def _read(data: bytes) -> Message:
         elif kind in (_EIGHT_BYTES, _FOUR_BYTES):
             length = 8 if kind == _EIGHT_BYTES else 4
         else:
-            raise DamagedBlock("it is no metadata of InfluxDB 1.x")
+            raise DamagedBlock("it is not InfluxDB 1.x metadata")
         if place + length > len(data):
-            raise DamagedBlock("its end is missing")
+            raise DamagedBlock("it is truncated")
         message.setdefault(tag >> 3, []).append(data[place : place + length])
         place += length
     return message

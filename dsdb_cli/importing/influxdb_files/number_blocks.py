@@ -36,7 +36,7 @@ def read_varint(data: bytes, start: int) -> tuple[int, int]:
         if data[place] < 0x80:
             return value % _MODULUS, place + 1
         shift += 7
-    raise DamagedBlock("a number does not end")
+    raise DamagedBlock("a varint is not terminated")
 
 
 def count_numbers(block: bytes, *, times: bool) -> int:
@@ -51,7 +51,7 @@ def count_numbers(block: bytes, *, times: bool) -> int:
         _, place = read_varint(block, _HEAD_BYTES)
         count = read_varint(block, place)[0] + (0 if times else 1)
     elif encoding > REPEATED or (len(block) - _HEAD_BYTES) % _WORD_BYTES:
-        raise DamagedBlock("its numbers are stored in an unknown way")
+        raise DamagedBlock("its integer encoding is unknown")
     elif encoding == PACKED:
         count = 1 + sum(block[_HEAD_BYTES::_WORD_BYTES].translate(_COUNT_BY_FIRST_BYTE))
     else:
@@ -69,7 +69,7 @@ def decode_times(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArray[
 def decode_integers(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArray[np.int64]:
     """Return the concatenated integers of all blocks. Raise DamagedBlock if their lengths differ from ``counts``."""
     if [count_numbers(block, times=False) for block in blocks] != counts.tolist():
-        raise DamagedBlock("it has more times than values, or fewer")
+        raise DamagedBlock("its timestamp count differs from its value count")
     coded = _differences(blocks, counts)
     # Undo the zigzag encoding, which stores the sign in the lowest bit.
     return _running_sums((coded >> np.uint64(1)) ^ (np.uint64(0) - (coded & np.uint64(1))), counts)
