@@ -64,7 +64,7 @@ class Policy:
 
     @property
     def periods(self) -> Sequence[Period]:
-        """The shard durations that an import must use to keep the types of a field separate; usually none."""
+        """The shard durations that an import needs to keep a field's types in separate shards; usually empty."""
         types_differ = any(one.types_differ for one in self.measurements)
         return periods_of(self.groups, self.shard_duration_ns) if types_differ else ()
 

@@ -1,4 +1,4 @@
-"""The kinds of sources. An input is recognised by its content; each kind is loaded when needed."""
+"""Detects the format of an import source from its content. The module for each format is loaded on demand."""
 
 from __future__ import annotations
 
@@ -19,9 +19,10 @@ HEAD_BYTES = 64 << 10
 
 @dataclass(frozen=True, slots=True)
 class Input:
-    """One SOURCE of the command line: an address, or a file or directory with the first bytes of its text.
+    """One SOURCE argument of the command line: a URL, a file or a directory.
 
-    ``head`` is unpacked and in UTF-8, as ``text_input`` gives a file; ``raw`` has the first bytes as they are.
+    For a file, ``raw`` contains its first bytes unchanged, and ``head`` contains the start of its text, decompressed
+    and converted to UTF-8.
     """
 
     location: str
@@ -36,7 +37,7 @@ Open = Callable[[Input, SourceOptions], Source]
 _CSV = "dsdb_cli.importing.tables.csv.source"
 KINDS = (
     "dsdb_cli.importing.running_server",
-    # A module with the functions `recognise` and `open_source`; the first one that recognises an input reads it.
+    # Each module defines `recognise` and `open_source`. The first module that recognises an input reads it.
     "dsdb_cli.importing.exports.source",
     "dsdb_cli.importing.tables.parquet.source",
     "dsdb_cli.importing.tables.csv.annotated",
@@ -47,7 +48,7 @@ KINDS = (
 
 
 def open_source(location: str, options: SourceOptions) -> Source:
-    """The source for one SOURCE of the command line. Raises SourceError for what no kind recognises."""
+    """Open the source for one SOURCE argument. Raise SourceError if its format is not recognised."""
     found = _examine(location)
     for name in KINDS:
         module = import_module(name)
@@ -86,7 +87,7 @@ def _examine(location: str) -> Input:
 
 
 def _head(path: Path) -> bytes:
-    """The first bytes of a text; nothing where the file is none."""
+    """Return the first bytes of a text file as UTF-8, or empty bytes if the file is not text."""
     head = b""
     with open_text(path) as text:
         try:

@@ -1,4 +1,4 @@
-"""Reads line protocol: alone, or in an export of `influx_inspect export`, with statements and headings.
+"""Reads line protocol files, either plain or with the statements and headings of `influx_inspect export`.
 
 ::
 
@@ -53,7 +53,7 @@ _STATEMENT = re.compile(rb"(CREATE|ALTER|DROP|GRANT|REVOKE|SET|DELETE|SHOW|KILL|
 
 
 def recognise(found: Input) -> bool:
-    """Whether the text begins with a heading or a statement, or has a point among its first lines."""
+    """Return True if the input starts with a heading or a statement, or has a point among its first lines."""
     texts = [line.text for line in islice(each_line(found.head + b"\n"), _EXAMINED_LINES) if line.text]
     begins = bool(texts) and (_HEADING.fullmatch(texts[0]) or _STATEMENT.match(texts[0]))
     are_points = [_is_point(text) for text in texts if not text.startswith(b"#")]
@@ -64,14 +64,14 @@ def recognise(found: Input) -> bool:
 
 
 def open_source(found: Input, options: SourceOptions) -> LineFile:
-    """The source for a file of line protocol."""
+    """Return the source for a line protocol file."""
     assert found.path is not None
     return LineFile(found.path, options)
 
 
 @dataclass(slots=True)
 class _Place:
-    """How far a file is read, and what its headings said until there."""
+    """The read position in a line protocol file, and the context set by the headings up to that position."""
 
     offset: int = 0
     line: int = 1
@@ -81,7 +81,7 @@ class _Place:
 
 
 class LineFile:
-    """A file of line protocol, with or without headings."""
+    """An import source that reads a line protocol file, with or without headings."""
 
     def __init__(self, path: Path, options: SourceOptions) -> None:
         self._path = path
@@ -94,7 +94,7 @@ class LineFile:
         self._others: set[str] = set()
 
     def read(self, after: str = "") -> Iterator[Item]:
-        """Read statements and points."""
+        """Yield the statements and points of the file, resuming after the position ``after``."""
         self._place = _Place(*json.loads(after)) if after else _Place()
         self._has_warned = False
         with open_text(self._path) as text:
@@ -111,7 +111,7 @@ class LineFile:
             yield Mistake(str(self._path), f"it has nothing of {wanted}, only of {others}")
 
     def _items(self, block: bytes, share: float) -> Iterator[Item]:
-        """Statements and points of whole lines."""
+        """Yield the statements and points in a block of complete lines."""
         place = self._place
         if place.in_points and (parsed := parse_plain(block, self._precision)) is not None:
             lines = block.count(b"\n")
@@ -140,7 +140,7 @@ class LineFile:
         return _STATEMENT.match(text) is not None and not _is_point(text)
 
     def _wants(self, statement: str) -> bool:
-        """Return False for a statement that creates another database than the selected one, or a policy in it."""
+        """Return False if a statement creates an unselected database, or a retention policy in such a database."""
         made = _DATABASE.match(statement)
         chosen = self._options.database if self._options.selects else ""
         return made is None or chosen in ("", made[1], made[1].removeprefix('"').removesuffix('"').replace('\\"', '"'))
@@ -167,7 +167,7 @@ class LineFile:
     def _points(
         self, body: bytes, count: int, lines: int, share: float, parsed: Sequence[Columns] | None = None
     ) -> Iterator[Item]:
-        """Yield the batch of a body, which may have comments and blank lines unless it is already ``parsed``."""
+        """Yield ``body`` as a batch of points. Unless ``parsed`` is given, it may contain comments and blank lines."""
         place, options = self._place, self._options
         first_line = place.line
         place.offset += len(body)

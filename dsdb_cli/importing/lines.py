@@ -1,4 +1,4 @@
-r"""Divides line protocol into lines, as a server does: a newline inside a text or behind a backslash ends no line."""
+"""Splits line protocol into lines as the server does: a quoted or escaped newline does not end a line."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from dsdbd.model.line_protocol.parser import parse_lines
 from dsdbd.model.samples import Samples
 
 MAX_LINE_BYTES = 1 << 20
-"""The longest line a server takes."""
+"""The maximum line length that the server accepts."""
 
 _KEY = rb"[^\\\n ]*+(?:\\[\s\S][^\\\n ]*+)*+"
 _FIELDS = rb'(?:[^\\\n=]++|=(?!")|="(?:[^"\\]++|\\[\s\S])*+"|\\[\s\S])*+'
@@ -23,7 +23,7 @@ _TIMED = re.compile(rb" -?[0-9]++ *+\r?\Z")
 
 
 class Line(NamedTuple):
-    """A line of a body: its text without white space around it, where it lies, and the newlines in it."""
+    """One line of a request body: its stripped text, its byte offsets, and the number of newlines it contains."""
 
     text: bytes
     start: int
@@ -49,7 +49,7 @@ def times_of(points: Sequence[Points]) -> Int64s:
 
 
 def complete_lines(text: bytes) -> tuple[bytes, bytes]:
-    """The whole lines at the beginning of a text, and the rest, which may go on in what is read next."""
+    """Split a buffer into its complete lines and a remainder that may continue in the next read."""
     if b'"' not in text and b"\\\n" not in text:
         end = text.rfind(b"\n") + 1
         return text[:end], text[end:]
@@ -57,13 +57,13 @@ def complete_lines(text: bytes) -> tuple[bytes, bytes]:
     while match := _LINE.match(text, end):
         end = match.end()
     if len(text) - end > MAX_LINE_BYTES:
-        # A quote that is never closed: the line ends where the eye sees it end, and the server names what is wrong.
+        # A quote is never closed. End the line at the next newline, and let the server report the error.
         end = text.find(b"\n", end) + 1 or end
     return text[:end], text[end:]
 
 
 def each_line(block: bytes) -> Iterator[Line]:
-    """The lines of a block, comments and blank ones, too."""
+    """Yield the lines of a block, including comments and blank lines."""
     at = 0
     while at < len(block):
         match = _LINE.match(block, at)
@@ -74,7 +74,7 @@ def each_line(block: bytes) -> Iterator[Line]:
 
 
 def with_times(body: bytes, now: bytes) -> bytes:
-    """The same points; those without a time get ``now``, so that they may be sent twice."""
+    """Append the timestamp ``now`` to each point that has none, so that resending the points is idempotent."""
     parts = []
     for line in each_line(body):
         raw = body[line.start : line.end]
@@ -85,7 +85,10 @@ def with_times(body: bytes, now: bytes) -> bytes:
 
 
 def within(body: bytes, since_ns: int, to_ns: int, unit_ns: int) -> tuple[bytes, int]:
-    """The points of a range of time, whose lines all have a time, and their number. The lines keep their places."""
+    """Return the points in a time range, and their number.
+
+    Every point must have a timestamp. Other lines are replaced by blank lines, which preserves the line numbers.
+    """
     parts, count = [], 0
     for line in each_line(body):
         match = _TIMED.search(line.text)

@@ -1,6 +1,6 @@
-"""Checks that the names of an InfluxDB source arrive unchanged, and describes the names that cannot.
+"""Checks that the names in an InfluxDB source can be imported unchanged, and describes those that cannot.
 
-Points travel as line protocol, which cannot express every name that InfluxDB can store. For example, a backslash at
+Points are sent as line protocol, which cannot represent every name that InfluxDB can store. For example, a backslash at
 the end of a tag value would escape the following separator, and a measurement that starts with ``#`` is a comment.
 """
 
@@ -15,7 +15,7 @@ from dsdbd.model.line_protocol.grammar import LineProblem, ScannedPoint, scan_po
 from dsdbd.model.series import Series
 
 _UNUSUAL = re.compile(r"[\\\n\r\t\0]|\A[#\ufeff]")
-"""Matches in every name that may be misread."""
+"""Matches every name that a line protocol parser might misread."""
 _FIELD_ESCAPES = str.maketrans({",": r"\,", " ": r"\ ", "=": r"\=", '"': r"\""})
 _CAUSE = "cannot be written as line protocol, so its values are not copied"
 
@@ -28,7 +28,7 @@ class Recoded(str):
 
 
 def text_of(raw: bytes) -> str:
-    """Decode UTF-8, or otherwise Windows-1252, which scripts on Windows write."""
+    """Decode bytes as UTF-8, falling back to Windows-1252, which Windows scripts commonly write."""
     try:
         return raw.decode()
     except UnicodeDecodeError:
@@ -77,7 +77,7 @@ def _survives(series: Series) -> bool:
 
 
 def _parsed(line: str) -> ScannedPoint | None:
-    """Return the point that a server reads from a line; None if it reads none, or more than one."""
+    """Parse a line as the server would. Return None unless it contains exactly one valid point."""
     if line.startswith(("#", "\ufeff")) or [found.text for found in each_line(f"{line}\n".encode())] != [line.encode()]:
         return None
     try:

@@ -30,7 +30,7 @@ def is_node_directory(path: Path) -> bool:
 
 
 def reject_unreadable(location: str) -> None:
-    """Raise ShellError for a directory that this user may not read, such as those of the service."""
+    """Raise ShellError if the current user cannot read the directory, for example because the service owns it."""
     path = Path(location).expanduser()
     try:
         for directory in (path, path / "data"):
@@ -49,7 +49,7 @@ def _candidates(path: Path) -> list[Path]:
 
 
 def data_directories_below(path: Path) -> list[Path]:
-    """Return the data directories in the parent directory of one node, of several nodes, or of set-aside shards."""
+    """Return the data directories below the parent of one node, of several nodes, or of quarantined shards."""
     children = subdirectories(path)
     own = [child for child in children if _is_data_directory(child)]
     if own:
@@ -70,7 +70,7 @@ def _is_data_directory(path: Path) -> bool:
 
 
 def shard_depth(path: Path) -> int | None:
-    """Return how far below a directory its shards are: 0 in a shard, 3 in a data directory. None if it is neither."""
+    """Return the depth of the shards below a directory (0 for a shard, 3 for a data directory), or None."""
     with contextlib.suppress(OSError):
         if b'"directory":"data"' in (path / _MARK_FILE).read_bytes():
             return SHARD_DEPTH
@@ -79,13 +79,13 @@ def shard_depth(path: Path) -> int | None:
         if any(_is_file(one / _SHARD_FILE) for one in level):
             return depth
         level = [child for one in level for child in subdirectories(one)] if depth < SHARD_DEPTH else []
-    # The first release wrote no marks, and all of its points may still be in the WAL.
+    # The first release wrote no marker files, and all of a node's points may still be in the WAL.
     is_unflushed = path.name == "data" and is_directory(path) and is_wal_directory(path.with_name("wal"))
     return SHARD_DEPTH if is_unflushed else None
 
 
 def is_wal_directory(path: Path) -> bool:
-    """Return whether a directory holds WAL files of DSDB."""
+    """Return True if a directory contains DSDB WAL files."""
     with contextlib.suppress(OSError):
         for file in path.glob("*.wal"):
             with file.open("rb") as content:
@@ -95,7 +95,7 @@ def is_wal_directory(path: Path) -> bool:
 
 
 def subdirectories(path: Path) -> list[Path]:
-    """Return the subdirectories that are not hidden, sorted; none if the directory cannot be read."""
+    """Return the sorted, non-hidden subdirectories, or an empty list if the directory cannot be read."""
     try:
         return sorted(child for child in path.iterdir() if not child.name.startswith(".") and is_directory(child))
     except OSError:

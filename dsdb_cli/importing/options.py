@@ -1,4 +1,4 @@
-"""What the command line of `dsdb import` says about the input: the same for every kind of source."""
+"""The `dsdb import` options that describe the input. They are shared by all source types."""
 
 from __future__ import annotations
 
@@ -18,13 +18,21 @@ _HOUR_NS = 3_600_000_000_000
 
 @dataclass(frozen=True, slots=True)
 class SourceOptions:
-    """What to read, and how to understand it. An option that a kind of source has no use for is ignored.
+    """The options that select and interpret the input. Each source type ignores the options that it does not need.
 
-    ``database`` and ``retention_policy`` say where points go for which the input names nothing, and, with ``selects``,
-    leave out what it says of others. ``since_ns`` and ``to_ns`` are the first and the last time that is read.
-    ``precision`` is the unit of times that are numbers; empty: the source decides. ``measurement``, ``tags`` and
-    ``table`` are for tables. ``credentials`` are those of a server that is read; ``unsafe_ssl``: its certificate is not
-    verified. ``now_ns`` is the timestamp of points that have none.
+    Attributes:
+        database: The target database for points whose input does not specify one.
+        retention_policy: The target retention policy for points whose input does not specify one.
+        selects: Whether to skip points that the input assigns to other databases or retention policies.
+        since_ns: The earliest timestamp to import.
+        to_ns: The latest timestamp to import (inclusive).
+        precision: The unit of numeric timestamps. If it is empty, the source chooses the unit.
+        measurement: The measurement name for a table.
+        tags: The table columns to import as tags.
+        table: The other options for tables.
+        credentials: The credentials for a source server.
+        unsafe_ssl: Whether to skip verification of the source server's certificate.
+        now_ns: The timestamp for points that have none.
     """
 
     database: str = ""
@@ -42,12 +50,12 @@ class SourceOptions:
 
     @property
     def all_times(self) -> bool:
-        """Whether no time is left out."""
+        """True if the options do not restrict the time range."""
         return self.since_ns <= MIN_TIME_NS and self.to_ns >= MAX_TIME_NS
 
 
 def time_of(flag: str, text: str, now_ns: int) -> int:
-    """A time of the command line: a date, RFC 3339, or ``30d`` for that long ago. Raises UsageError."""
+    """Parse a time flag: a date, an RFC 3339 timestamp, or an age such as ``30d``. Raises UsageError."""
     if ago := _AGO.fullmatch(text):
         return now_ns - int(ago[1]) * _HOURS[ago[2]] * _HOUR_NS
     try:

@@ -1,4 +1,4 @@
-"""Keeps an import to a number of points a second."""
+"""Limits the rate of an import, in points per second."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dsdb_cli.importing.source import Points
 
 
 class Pace:
-    """Lets ``points_per_second`` through, evenly; 0 is no limit."""
+    """A rate limiter that releases ``points_per_second`` points at an even pace. A rate of 0 means no limit."""
 
     def __init__(
         self,
@@ -25,7 +25,7 @@ class Pace:
         self._due_s = clock_s()
 
     def pieces(self, points: Points) -> Iterator[Points]:
-        """The batch, or parts of it for at most a second each, every one when its time has come."""
+        """Yield a batch in parts of at most one second's worth of points, sleeping until each part is due."""
         if self._rate <= 0:
             yield points
             return
@@ -33,13 +33,13 @@ class Pace:
             now_s = self._clock_s()
             if self._due_s > now_s:
                 self._sleep(self._due_s - now_s)
-            # Time that was lost is not made up for: the limit is there to spare the servers.
+            # Do not catch up after a delay, because the purpose of the limit is to protect the servers.
             self._due_s = max(self._due_s, now_s) + piece.count / self._rate
             yield piece
 
 
 def _parts(points: Points, size: int) -> Iterator[Points]:
-    """Parts of ``size`` points. Only the last one has the position behind the batch."""
+    """Split a batch into parts of ``size`` points. Only the last part carries the resume position."""
     start = count = newlines = 0
     first_line = points.line
     points = replace(points, parsed=None)

@@ -1,4 +1,4 @@
-"""What an import says while it runs: notes, mistakes (the first ones by name, the rest counted) and progress."""
+"""Prints the notes, errors and progress of an import. After the first errors, further errors are only counted."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from dsdb_cli.output.table import duration_text
 from dsdb_cli.terminal import shown_lines
 
 MAX_NAMED = 50
-"""Mistakes that are printed; the others are only counted."""
+"""The maximum number of errors that are printed individually. Further errors are only counted."""
 _INTERVAL_S = 10.0
 _TERMINAL_INTERVAL_S = 1.0
 
 
 class Report:
-    """Prints to ``out``, with one line of progress that is renewed where ``out`` is a terminal."""
+    """Prints the output of an import to ``out``. On a terminal, the progress line is updated in place."""
 
     def __init__(self, out: TextIO = sys.stderr) -> None:
         self._out = out
@@ -29,14 +29,14 @@ class Report:
         self._has_progress_line = False
 
     def say(self, text: str) -> None:
-        """Print a sentence, which may have names and texts of the source."""
+        """Print a message, escaping any control characters that come from the source."""
         if self._has_progress_line:
             print("\r\x1b[K", end="", file=self._out)
             self._has_progress_line = False
         print(shown_lines(text), file=self._out, flush=True)
 
     def mistake(self, place: str, cause: str, text: str = "", count: int = 1) -> None:
-        """Name what was left out, or count it."""
+        """Print an error about rejected input, or only count it once ``MAX_NAMED`` errors have been printed."""
         self._has_type_conflict |= cause.startswith("field type conflict")
         if self._named < MAX_NAMED:
             self._named += 1
@@ -46,7 +46,7 @@ class Report:
             self._unnamed[cause] += count
 
     def progress(self, stored: int, share: float, share_at_start: float) -> None:
-        """Show how far the import is, every few seconds."""
+        """Show the progress of the import, at most once per reporting interval."""
         now_s = time.monotonic()
         if now_s - self._shown_s < (_TERMINAL_INTERVAL_S if self._is_terminal else _INTERVAL_S):
             return
@@ -59,7 +59,7 @@ class Report:
             self.say(text)
 
     def finish(self) -> None:
-        """Say what was only counted."""
+        """Print a summary of the errors that were only counted, and advice on any field type conflicts."""
         for cause, count in self._unnamed.most_common():
             self.say(f"{count:,} more rejected: {cause}")
         self._unnamed.clear()
@@ -71,7 +71,10 @@ class Report:
 
 
 def progress_text(stored: int, share: float, share_at_start: float, elapsed_s: float) -> str:
-    """``1,200,000 points, 40 %, about 3 min left``; ``share_at_start`` was done by an earlier run."""
+    """Return a progress line such as ``1,200,000 points, 40 %, about 3 min left``.
+
+    ``share_at_start`` is the fraction of the input that an earlier run had already imported.
+    """
     parts = [f"{stored:,} points"]
     if share > 0:
         parts.append(f"{min(99, int(share * 100))} %")

@@ -1,7 +1,7 @@
-"""Remembers on disk how far an import is, so that the same command goes on where it broke off.
+"""Saves the progress of an import, so that running the same command again resumes it.
 
-One small file for each pair of source and cluster, in ``~/.dsdb_imports``: beside the history of the shell, because a
-source may be a server, or lie where nothing can be written. It is deleted when the import is complete.
+Each pair of source and cluster has one small checkpoint file in ``~/.dsdb_imports``. The file is kept in the home
+directory because the source may be a server or a read-only location. It is deleted when the import completes.
 """
 
 from __future__ import annotations
@@ -18,17 +18,16 @@ SAVE_INTERVAL_S = 1.0
 
 @dataclass(slots=True)
 class Progress:
-    """How far an import is.
+    """The progress of an import.
 
     Attributes:
-        position: Where the source continues.
-        started_ns: When the first run started, which is the timestamp of points that have none.
+        position: The position at which the source resumes.
+        started_ns: The start time of the first run, which is used for points without a timestamp.
         accepted: The number of rows that the cluster acknowledged.
         rejected: The number of rows that the source or the cluster rejected.
-        rejected_points: How many of the rejected rows were well-formed points.
+        rejected_points: The number of rejected rows that were well-formed points.
         errors: The number of errors that are not about rows, such as failed statements.
         skipped: The number of skipped rows for each reason.
-
     """
 
     position: str = ""
@@ -50,7 +49,7 @@ class Progress:
 
 
 class SavedPosition:
-    """The file of one import. ``key`` has everything that decides what is read and where it goes."""
+    """The checkpoint file of one import. ``key`` identifies the source, the destination and the options."""
 
     def __init__(self, directory: Path, key: tuple[str, ...]) -> None:
         self.path = directory / f"{hashlib.sha256(json.dumps(key).encode()).hexdigest()[:16]}.json"
@@ -66,7 +65,7 @@ class SavedPosition:
             return Progress()
 
     def save(self, progress: Progress, *, at_once: bool = False) -> bool:
-        """Write the progress, at most once a second unless ``at_once``; whether it is on disk."""
+        """Save the progress, at most once a second unless ``at_once`` is true. Return False if the write fails."""
         now_s = time.monotonic()
         if not at_once and now_s - self._saved_s < SAVE_INTERVAL_S:
             return True
@@ -74,7 +73,7 @@ class SavedPosition:
         fresh = self.path.with_suffix(".new")
         try:
             self.path.parent.mkdir(mode=0o700, exist_ok=True)
-            # Replaced whole: a crash leaves the old file or the new one.
+            # Replace the file atomically, so that a crash leaves either the old or the new version.
             fresh.write_text(json.dumps({"import": self._key, "progress": asdict(progress)}) + "\n", encoding="utf-8")
             fresh.replace(self.path)
         except OSError:
@@ -82,5 +81,5 @@ class SavedPosition:
         return True
 
     def clear(self) -> None:
-        """Forget the import, which is complete."""
+        """Delete the checkpoint file."""
         self.path.unlink(missing_ok=True)

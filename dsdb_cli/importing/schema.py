@@ -1,4 +1,4 @@
-"""What a server of InfluxDB 1.x knows beside its points, and the statements that make the same in the cluster."""
+"""Models the metadata of an InfluxDB 1.x server, and generates the statements that recreate it in the cluster."""
 
 from __future__ import annotations
 
@@ -18,11 +18,14 @@ _HOUR_NS = 3_600 * _SECOND_NS
 _YEAR_ONE_NS = -62_135_596_800 * _SECOND_NS
 """Shard groups start at multiples of their duration after this time."""
 _NOT_COPIED = frozenset({"_internal"})
-"""Databases with what a server measured of itself."""
+"""The databases that contain the source server's own metrics, which are not imported."""
 
 
 class ShardGroup(NamedTuple):
-    """A shard group; ``end_ns`` is exclusive. IDs ascend in the order of creation. Only files have ``shard_ids``."""
+    """A shard group of the source. ``end_ns`` is exclusive, and IDs ascend in creation order.
+
+    ``shard_ids`` is set only if the metadata was read from files.
+    """
 
     id: int
     start_ns: int
@@ -63,7 +66,7 @@ class Policy:
 
 @dataclass(frozen=True, slots=True)
 class Database:
-    """A database; ``continuous_queries`` are whole statements."""
+    """A database of the source. ``continuous_queries`` contains complete CREATE statements."""
 
     name: str
     default_policy: str = ""
@@ -73,7 +76,7 @@ class Database:
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """A user; ``privileges`` has READ, WRITE or ALL for some databases."""
+    """A user of the source. ``privileges`` maps database names to READ, WRITE or ALL."""
 
     name: str
     admin: bool = False
@@ -81,14 +84,15 @@ class User:
 
 
 def is_copied(database: str) -> bool:
-    """Whether an import takes a database along."""
+    """Return True if an import includes this database. The source's ``_internal`` database is excluded."""
     return database not in _NOT_COPIED
 
 
 def define_databases(databases: Iterable[Database]) -> Iterator[Definition]:
-    """The statements that make databases and policies, which come before the points.
+    """Yield the statements that create the databases and retention policies, which must run before any write.
 
-    They have no number of replicas: that of a single server means nothing, and the cluster chooses its own.
+    The statements omit the replication factor, because it is meaningless on a single server and the cluster chooses its
+    own.
     """
     for database in databases:
         name = quote_identifier(database.name)
@@ -102,9 +106,10 @@ def define_databases(databases: Iterable[Database]) -> Iterator[Definition]:
 
 
 def define_queries_and_users(databases: Iterable[Database], users: Iterable[User]) -> Iterator[Definition | Note]:
-    """The statements that come behind the points: a continuous query must not see half of them.
+    """Yield the statements that create continuous queries and users, which run after all points are written.
 
-    No source has passwords, only hashes at best. So a user gets one that nobody knows, until another one is set.
+    A continuous query must not see partially imported data. Sources provide only password hashes at most, so each user
+    gets a random password until a new one is set.
     """
     for database in databases:
         yield from map(Definition, database.continuous_queries)
@@ -191,7 +196,7 @@ class ShardDurations:
 
 
 def earlier_durations(policy: Policy) -> dict[int, int]:
-    """Return the shard duration that each shard group was created with; nothing if all groups have the current one."""
+    """Return the shard duration that each shard group was created with, or {} if all have the current duration."""
 
     def fits(group: ShardGroup, duration_ns: int) -> bool:
         return (group.start_ns - _YEAR_ONE_NS) // duration_ns == (group.end_ns - 1 - _YEAR_ONE_NS) // duration_ns

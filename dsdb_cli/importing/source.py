@@ -1,4 +1,4 @@
-"""What a source of an import gives: statements, batches of points, notes, and mistakes with their places."""
+"""The interface of an import source, and the items that it yields: statements, points, notes and errors."""
 
 from __future__ import annotations
 
@@ -27,18 +27,21 @@ class Definition:
 
 @dataclass(frozen=True, slots=True)
 class Points:
-    """Points for one database and policy: whole lines of line protocol.
+    """A batch of complete line protocol lines for one database and retention policy.
 
-    ``position`` says where the source goes on after this batch; it is one line of text that only the source reads.
-    An empty ``retention_policy`` means the default one.
+    Every line has a timestamp, because a batch may be sent more than once.
 
-    ``precision`` is the unit of the times. Every line has one: a batch may be sent twice. ``read`` is the share of the
-    input, from 0 to 1, that ends with this batch; 0 where the source cannot tell. ``file`` and ``line`` say where the
-    body begins, if each line of the body is one of the file; else ``line`` is 0. ``ordered``: a later batch may hold
-    the same series and time again, and has to win; without it several batches are written at the same time.
-    ``read_again``: the points of this batch and earlier ones that are read once more behind ``position``.
-    ``parsed`` is the body as columns, if the source already has them. A table has ``row_numbers`` instead of ``line``:
-    the line or row of each point, which follows ``file`` in a message.
+    Attributes:
+        retention_policy: The target retention policy, or an empty string for the default.
+        position: An opaque, single-line token at which the source can resume after this batch.
+        precision: The unit of the timestamps.
+        read: The fraction of the input that has been read after this batch, or 0 if it is unknown.
+        file: The name of the input file, for messages.
+        line: The line of ``file`` at which the body starts, or 0 if body lines do not match file lines.
+        ordered: Whether a later batch may overwrite these points. If not, batches are written concurrently.
+        read_again: The number of points in this and earlier batches that are reread after resuming at ``position``.
+        parsed: The body as columns, if the source has already parsed it.
+        row_numbers: For a table, the line or row number of each point. It is used instead of ``line``.
     """
 
     database: str
@@ -68,7 +71,7 @@ class Points:
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """What the user should know before the next item is written, such as types that were guessed."""
+    """An informational message, such as a list of inferred types, that is shown before the next item is written."""
 
     text: str
 
@@ -89,7 +92,7 @@ class Mistake:
 
 @dataclass(frozen=True, slots=True)
 class Skipped:
-    """Rows that do not become points, although they are not errors. ``reason`` follows the number in the report."""
+    """Rows that are skipped without being errors. In the report, ``reason`` is printed after the row count."""
 
     reason: str
     rows: int
@@ -102,19 +105,22 @@ Item = Definition | Points | Note | Mistake | Skipped
 
 
 class Source(Protocol):
-    """One input of an import."""
+    """The interface that each import source implements."""
 
     def read(self, after: str = "") -> Iterator[Item]:
-        """Read from the beginning, or behind the ``position`` of a batch. Raises SourceError if nothing can be read."""
+        """Yield the items of the source, resuming after the batch position ``after`` if it is given.
+
+        Raises SourceError if the input cannot be read at all.
+        """
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Total:
-    """What the source holds of a measurement: the number of values of each field, and the sum of all numbers.
+    """The totals of one measurement in the source: the value count of each field, and the sum of all numbers.
 
-    ``spans`` are the time ranges that were counted, each without its end. ``types`` has field keys with a type that
-    they certainly have in these ranges. ``error`` is the reason why the source could not count everything.
+    ``spans`` contains the half-open time ranges that were counted. ``types`` contains the (field key, type) pairs that
+    are known to occur in these ranges. ``error`` is the reason why the count is incomplete, if any.
     """
 
     database: str
@@ -134,7 +140,7 @@ class Total:
 
 @runtime_checkable
 class Countable(Protocol):
-    """A source that can tell what it holds, to be compared at the end with what the cluster has."""
+    """A source that can count its own data, so that the result of the import can be compared with the cluster."""
 
     def totals(self) -> Iterator[Total]:
         """Return the totals of each measurement, without relying on what ``read`` has listed or planned."""
@@ -146,13 +152,13 @@ class Countable(Protocol):
 
 
 class SourceError(ShellError):
-    """The input as a whole cannot be read; the message names the file, the cause and what to do."""
+    """An input cannot be read at all. The message includes the file, the cause and the remedy."""
 
     code = "source"
 
 
 class NoDatabase(SourceError):
-    """Neither the command line nor the file says which database gets the points."""
+    """Neither the command line nor the file specifies the target database."""
 
     def __init__(self, path: Path) -> None:
         super().__init__(f"{path} does not name a database. Specify the target database with -database.")

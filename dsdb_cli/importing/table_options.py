@@ -1,4 +1,4 @@
-"""The command-line options for tables."""
+"""The `dsdb import` options for CSV and Parquet tables."""
 
 from __future__ import annotations
 

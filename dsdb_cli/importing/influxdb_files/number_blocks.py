@@ -102,12 +102,12 @@ def _differences(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArray[
 
 
 def _unpack(data: bytes) -> NDArray[np.uint64]:
-    """The numbers in words of simple8b."""
+    """Decode simple8b words into integers."""
     words = np.frombuffer(data, ">u8").astype(np.uint64)
     selectors = (words >> np.uint64(60)).astype(np.intp)
     counts = np.array(_WORD_COUNTS)[selectors]
     starts = np.cumsum(counts) - counts
-    numbers = np.ones(int(counts.sum()), np.uint64)  # the first two selectors stand for many ones
+    numbers = np.ones(int(counts.sum()), np.uint64)  # selectors 0 and 1 encode runs of the value 1
     for selector in np.unique(selectors).tolist():
         if width := _WORD_WIDTHS[selector]:
             chosen = np.flatnonzero(selectors == selector)
@@ -118,7 +118,7 @@ def _unpack(data: bytes) -> NDArray[np.uint64]:
 
 
 def _running_sums(differences: NDArray[np.uint64], counts: NDArray[np.int64]) -> NDArray[np.int64]:
-    """Add the differences up within each block; sums wrap around at 64 bits, as in InfluxDB."""
+    """Return the cumulative sums of the deltas within each block. Sums wrap around at 64 bits, as in InfluxDB."""
     sums: NDArray[np.uint64] = np.cumsum(differences, dtype=np.uint64)
     starts = np.cumsum(counts) - counts
     sums -= np.repeat(sums[starts] - differences[starts], counts)

@@ -17,20 +17,20 @@ from dsdb_cli.importing.influxdb_files.tsm_file import FIELD_SEPARATOR, DamagedF
 from dsdb_cli.importing.influxdb_files.write_ahead_log import Report, WriteAheadLog
 
 ListedField = tuple[str, str, int]
-"""A measurement, a field key and the value of a ``BlockType``."""
+"""A (measurement, field key, ``BlockType`` value) tuple from the index of a shard."""
 
 _TAGS = re.compile(rb"(?<!\\),")
 
 
 class OpenedShard(NamedTuple):
-    """The layers of a shard, the oldest first. ``history`` is empty for a data directory."""
+    """An open InfluxDB shard with its layers, oldest first. ``history`` is empty unless it comes from backups."""
 
     layers: list[Layer]
     history: History
 
 
 def open_shard(shard: ShardFiles, opened: ExitStack, report: Report) -> OpenedShard:
-    """Open a shard until ``opened`` closes it. Unreadable files are reported and skipped."""
+    """Open the files of a shard and register them with ``opened``. Unreadable files are reported and skipped."""
     if shard.archives:
         history = reconstruct(shard.archives, opened, report)
         return OpenedShard([*history.files], history)
@@ -42,7 +42,7 @@ def listed_fields(layers: Iterable[Layer], first_ns: int = FIRST_NS, last_ns: in
     """Return the fields that may have values in a time range according to the indexes, without reading any block."""
     found = set()
     for layer in layers:
-        with suppress(DamagedFile):  # the copy reports it
+        with suppress(DamagedFile):  # The corruption is reported when the points are copied.
             for key, kind, start_ns, end_ns in layer.keys():  # noqa: SIM118 - not a dictionary
                 deleted = layer.deleted.get(key)
                 if deleted and any(first <= start_ns and end_ns <= last for first, last in deleted):

@@ -1,8 +1,8 @@
-"""Merges the files of a shard, and gives its points as line protocol in batches of bounded size.
+"""Merges the files of an InfluxDB shard and yields its points as line protocol, in batches of bounded size.
 
-TSM files and the groups of the log are layers: of two values for the same field and time, the one in the later layer
-counts. Their keys are in order, so the fields of a series meet when the layers are merged by key. A series that is too
-long for a batch is divided by time.
+Each TSM file and each group of WAL entries is a layer. If two layers have a value for the same field and timestamp, the
+later layer wins. Keys are sorted within a layer, so merging the layers by key brings the fields of a series together. A
+series that is too large for one batch is split by time.
 """
 
 from __future__ import annotations
@@ -25,47 +25,47 @@ from dsdb_cli.importing.influxdb_files.value_blocks import decode_booleans, deco
 from dsdb_cli.importing.influxdb_files.write_ahead_log import Report, decode_logged
 
 BATCH_POINTS = 500_000
-"""Values that are decoded together; they take some 200 MB with the text that is made of them."""
+"""The number of values that are decoded together. With their line protocol, they use about 200 MB."""
 
-_BYTES_LIKE_A_POINT = 16  # of packed text
+_BYTES_LIKE_A_POINT = 16  # this many bytes of compressed strings count as one value
 
 
 class Layer(Protocol):
-    """A TSM file, or a group of the log."""
+    """A sorted source of blocks in an InfluxDB shard: a TSM file or a group of WAL entries."""
 
     name: str
     deleted: Deleted
-    size_bytes: int  # of all blocks
+    size_bytes: int  # the total size of all blocks
 
     def fields(self) -> Iterator[tuple[bytes, list[BlockPlace]]]:
-        """Each key with its blocks, in the order of the keys. Raises DamagedFile where it cannot go on."""
+        """Yield each key with the locations of its blocks, in key order. Raise DamagedFile if the index is corrupt."""
         ...
 
     def keys(self) -> Iterator[tuple[bytes, int, int, int]]:
-        """Yield each key with its ``BlockType`` and its first and last time. Raises DamagedFile."""
+        """Yield each key with its ``BlockType`` and its first and last timestamp. Raises DamagedFile."""
         ...
 
     def block(self, place: BlockPlace) -> Block:
-        """Read a block. Raises DamagedFile."""
+        """Read the block at the given location. Raise DamagedFile if it is corrupt."""
         ...
 
 
 class Start(NamedTuple):
-    """Where a batch begins: how many series are done, and the first time of the next one."""
+    """The start of a batch: the number of completed series, and the first timestamp to read in the next series."""
 
     series: int = 0
     first_ns: int = FIRST_NS
 
 
 class Batch(NamedTuple):
-    """Some points; ``start`` leads to the same batch again."""
+    """A batch of points. Reading the shard from ``start`` reproduces the same batch."""
 
     start: Start
     cells: MergedCells
 
 
 class _Run(NamedTuple):
-    """A block that was read; of its values, those from ``first_ns`` to ``last_ns`` are wanted."""
+    """An encoded block, of which only the values from ``first_ns`` to ``last_ns`` are needed."""
 
     layer: int
     key: bytes
@@ -76,16 +76,16 @@ class _Run(NamedTuple):
 
 
 class _Part(NamedTuple):
-    """A series, or a part of it in time."""
+    """The blocks of one series, or of one time range of a series."""
 
     start: Start
     runs: list[_Run]
 
 
 class ShardReader:
-    """The points of some layers, the oldest first, between two times. Damage is reported and left out.
+    """Reads the points in a time range from the layers of a shard, which are ordered oldest first.
 
-    ``has_older``: some are before ``first_ns``.
+    Corrupt blocks are reported and skipped. ``has_older`` becomes true if the shard has points before ``first_ns``.
     """
 
     def __init__(self, layers: Sequence[Layer], first_ns: int, last_ns: int, report: Report) -> None:
@@ -98,11 +98,11 @@ class ShardReader:
 
     @property
     def share_read(self) -> float:
-        """The part of the blocks that is read, from 0 to 1."""
+        """The fraction of the shard's block data that has been read, from 0 to 1."""
         return min(1.0, self._read_bytes / (sum(layer.size_bytes for layer in self._layers) or 1))
 
     def batches(self, start: Start) -> Iterator[Batch]:
-        """All points from ``start`` on."""
+        """Yield all points from position ``start`` onwards, in batches of about ``BATCH_POINTS`` values."""
         parts: list[_Part] = []
         weight = 0
         for part in self._parts(start):
@@ -136,7 +136,7 @@ class ShardReader:
             self._report(self._layers[layer].name, error.offset, str(error))
 
     def _divided(self, series: int, first_ns: int, places: list[tuple[BlockPlace, int, bytes]]) -> Iterator[_Part]:
-        """Read the blocks of a series, ordered by their first time, in parts that are not much longer than a batch."""
+        """Read the blocks of a series in order of first timestamp, and yield parts of about one batch each."""
         runs: list[_Run] = []
         following = 0
         while following < len(places):
@@ -183,7 +183,7 @@ class ShardReader:
         return Batch(parts[0].start, MergedCells(cells, keys))
 
     def _decode(self, runs: list[_Run], numbers: dict[bytes, int]) -> list[Cells]:
-        """The values of blocks of one type. If they cannot be decoded together, the damaged ones are looked for."""
+        """Decode blocks of one type. If decoding fails, bisect the blocks to find and report the corrupt ones."""
         try:
             return [self._decoded(runs, numbers)]
         except DamagedBlock as error:
@@ -224,7 +224,7 @@ _VALUE_DECODERS: dict[BlockType, Callable[[Sequence[bytes], NDArray[np.int64]], 
 
 
 def _decode_blocks(blocks: Sequence[Block], counts: NDArray[np.int64]) -> tuple[NDArray[np.int64], Any]:
-    """The times and values of blocks of one type, which are all of TSM files or all of the log."""
+    """Return the timestamps and values of blocks of one type, which are either all TSM blocks or all WAL blocks."""
     kind, values = blocks[0].type, [block.values for block in blocks]
     times = [block.times for block in blocks if block.times is not None]
     if not times:

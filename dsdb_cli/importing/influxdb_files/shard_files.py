@@ -1,4 +1,4 @@
-"""Describes what a directory of InfluxDB holds: its metadata and the files of each shard."""
+"""Describes the contents of an InfluxDB directory: its metadata and the files of each shard."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dsdb_cli.importing.source import Mistake, Note
 
 
 class OpenFile(NamedTuple):
-    """A file of a shard: its location for messages, and its content."""
+    """An open file of a shard. ``name`` is the location that is shown in messages."""
 
     name: str
     file: IO[bytes]
@@ -36,18 +36,18 @@ class ShardFiles:
 
     @property
     def target(self) -> tuple[str, str, int]:
-        """The key by which shards are sorted."""
+        """The sort key of the shard: its database, retention policy and ID."""
         return self.database, self.policy, self.number
 
     @property
     def size_bytes(self) -> int:
-        """The size of the files on disk."""
+        """The total size of the shard's files and archives on disk."""
         paths = (*self.paths, *(archive.path for archive in self.archives))
         return sum(path.stat().st_size for path in paths if path.exists())
 
 
 class Remark(NamedTuple):
-    """A message about the files. It concerns a database and a retention policy, unless these are empty."""
+    """A note or error about InfluxDB files, with the database and retention policy that it applies to, if any."""
 
     message: Note | Mistake
     database: str = ""
@@ -56,7 +56,7 @@ class Remark(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class InfluxdbFiles:
-    """The content of a directory. ``metadata`` is None if it is missing or unreadable."""
+    """The contents of an InfluxDB directory. ``metadata`` is None if the metadata file is missing or unreadable."""
 
     metadata: Metadata | None
     shards: tuple[ShardFiles, ...]

@@ -1,4 +1,4 @@
-"""Adds up the values of each measurement in the files, for the comparison with the cluster."""
+"""Counts and sums the values of each measurement in InfluxDB files, for comparison with the cluster."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class _Measured:
 
 
 class Tally:
-    """The counts and sums of all batches."""
+    """Accumulates the value counts and sums of each measurement over all batches."""
 
     def __init__(self) -> None:
         self._measured: dict[tuple[str, str, str], _Measured] = {}
@@ -49,7 +49,7 @@ class Tally:
             found.types.add((name, _TYPES[kind]))
 
     def totals(self) -> Iterator[Total]:
-        """Yield the totals of each measurement, in the order of the names."""
+        """Yield the totals of each measurement, sorted by database, retention policy and name."""
         for (database, policy, name), found in sorted(self._measured.items()):
             spans = (self._spans[database, policy],)
             yield Total(database, policy, name, dict(found.fields), found.sum, spans, frozenset(found.types))

@@ -1,4 +1,4 @@
-"""Reads tombstone files: which times of which keys were deleted from the TSM file of the same name."""
+"""Reads InfluxDB tombstone files, which list the keys and time ranges deleted from the TSM file of the same name."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import TypeAlias
 
 FIRST_NS, LAST_NS = -(1 << 63), (1 << 63) - 1
 Deleted: TypeAlias = "dict[bytes, set[tuple[int, int]]]"
-"""The deleted ranges of each key: first and last time."""
+"""The deleted time ranges of each key, as pairs of first and last timestamp."""
 
 _BINARY, _PACKED, _PACKED_IN_PARTS = (0x1500 + version for version in (2, 3, 4))
 _HEADER_BYTES = 4
@@ -20,19 +20,19 @@ _LONGEST_RECORD_BYTES = _LENGTH.size + 0xFFFF + _RANGE.size
 
 
 def read_tombstones(data: bytes) -> tuple[Deleted, bool]:
-    """What a file deletes, and whether it could be read to its end."""
+    """Return the deleted time ranges in a tombstone file, and whether the whole file could be read."""
     version = int.from_bytes(data[:_HEADER_BYTES])
     deleted: Deleted = {}
     if version == _BINARY:
         return deleted, not _take_records(data[_HEADER_BYTES:], deleted)
     if version in (_PACKED, _PACKED_IN_PARTS):
         return deleted, _unpack_records(data[_HEADER_BYTES:], deleted)
-    # The first version has a key on each line.
+    # Version 1 of the format has one key per line.
     return {key: {(FIRST_NS, LAST_NS)} for key in data.split(b"\n") if key}, True
 
 
 def _unpack_records(data: bytes, deleted: Deleted) -> bool:
-    """Read records of gzip members that follow each other; False if the last one is damaged."""
+    """Add the records in consecutive gzip members to ``deleted``. Return False if a member is corrupt."""
     while data:
         unpacker = zlib.decompressobj(_GZIP)
         rest = b""
@@ -54,7 +54,7 @@ def _unpack_records(data: bytes, deleted: Deleted) -> bool:
 
 
 def _take_records(data: bytes, deleted: Deleted) -> bytes:
-    """Note the records that ``data`` has whole; returns the rest."""
+    """Add the complete records in ``data`` to ``deleted``, and return the remaining bytes."""
     place = 0
     while place < len(data):
         try:

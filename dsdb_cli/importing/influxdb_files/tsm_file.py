@@ -1,6 +1,6 @@
-"""Reads a TSM file: an index, in the order of its keys, of blocks with times and values.
+"""Reads a TSM file, which consists of blocks of timestamps and values, and an index sorted by key.
 
-A file is read with ``pread``, not mapped: a bad sector is then an error and does not end the program.
+Files are read with ``pread`` instead of mmap, so that a bad sector raises an error instead of crashing the process.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from dsdb_cli.importing.influxdb_files.tombstones import Deleted
 
 FIELD_SEPARATOR = b"#!~#"
 PIECE_BYTES = 1 << 20
-"""What is read of an index at once."""
+"""The number of index bytes that are read at a time."""
 
 _HEADER = b"\x16\xd1\x16\xd1\x01"
 _FOOTER_BYTES = 8
@@ -28,7 +28,7 @@ _CHECKSUM_BYTES = 4
 
 
 class BlockType(enum.IntEnum):
-    """Type of the values of a block; the value is its first byte."""
+    """The value type of a TSM block, as stored in the block's first byte."""
 
     FLOAT = 0
     INTEGER = 1
@@ -38,7 +38,7 @@ class BlockType(enum.IntEnum):
 
 
 class DamagedFile(Exception):
-    """A part of a file cannot be read; the message says why, ``offset`` where."""
+    """Part of a TSM file cannot be read. The message contains the reason, and ``offset`` is the byte position."""
 
     def __init__(self, cause: str, offset: int) -> None:
         super().__init__(cause)
@@ -46,7 +46,7 @@ class DamagedFile(Exception):
 
 
 class BlockPlace(NamedTuple):
-    """A block as the index has it."""
+    """The index entry of a TSM block: its time range, file offset and size."""
 
     first_ns: int
     last_ns: int
@@ -55,7 +55,10 @@ class BlockPlace(NamedTuple):
 
 
 class Block(NamedTuple):
-    """``length`` times and values, still encoded; a block of the write-ahead log has no separate ``times``."""
+    """An encoded block of ``length`` timestamps and values.
+
+    In a WAL block, ``times`` is None (they are interleaved).
+    """
 
     type: BlockType
     length: int
@@ -64,9 +67,9 @@ class Block(NamedTuple):
 
 
 class TsmFile:
-    """An open TSM file with what is deleted of it.
+    """An open TSM file, with the time ranges that its tombstones delete.
 
-    The constructor raises DamagedFile if the index cannot be found.
+    The constructor raises DamagedFile if the index cannot be located.
     """
 
     def __init__(self, name: str, file: IO[bytes], deleted: Deleted) -> None:
@@ -84,15 +87,15 @@ class TsmFile:
         self.size_bytes = self._index_start - len(_HEADER)
 
     def fields(self) -> Iterator[tuple[bytes, list[BlockPlace]]]:
-        """The index: each key, which is a series and a field, with its blocks, in the order of the keys.
+        """Yield each key (a series and a field) in the index with the locations of its blocks, in key order.
 
-        Raises DamagedFile where it cannot go on.
+        Raises DamagedFile if the index is corrupt.
         """
         for key, _, entries in self._index():
             yield key, list(map(BlockPlace._make, _ENTRY.iter_unpack(entries)))
 
     def keys(self) -> Iterator[tuple[bytes, int, int, int]]:
-        """Yield each key with its ``BlockType`` and its first and last time. Raises DamagedFile."""
+        """Yield each key with its ``BlockType`` and its first and last timestamp. Raises DamagedFile."""
         for key, kind, entries in self._index():
             if entries:
                 yield key, kind, _ENTRY.unpack_from(entries)[0], _ENTRY.unpack_from(entries, -_ENTRY.size)[1]
@@ -103,7 +106,7 @@ class TsmFile:
             try:
                 key, kind, entries, following = _index_entry(data, place)
             except struct.error:
-                # The entry goes on behind the piece that was read, or is longer than a piece.
+                # The entry extends past the buffered chunk, or is larger than a chunk.
                 start, size_bytes = start + place, PIECE_BYTES if place else max(PIECE_BYTES, 2 * len(data))
                 piece = self._read(start, min(size_bytes, self._index_end - start))
                 if not place and len(piece) <= len(data):
@@ -114,7 +117,7 @@ class TsmFile:
                 place = following
 
     def block(self, place: BlockPlace) -> Block:
-        """Read a block. Raises DamagedFile."""
+        """Read a block and verify its checksum. Raise DamagedFile if it is corrupt."""
         if not len(_HEADER) <= place.offset <= self._index_start - place.size_bytes:
             raise DamagedFile("it is not where the list of series says", place.offset)
         data = self._read(place.offset, place.size_bytes)
@@ -140,7 +143,10 @@ class TsmFile:
 
 
 def _index_entry(data: bytes, place: int) -> tuple[bytes, int, bytes, int]:
-    """Return a key, its type, its encoded blocks and the next offset. Raises struct.error if ``data`` ends."""
+    """Parse an index entry and return its key, type, encoded block list and end offset.
+
+    Raises struct.error if the entry extends past the end of ``data``.
+    """
     (length,) = _KEY_LENGTH.unpack_from(data, place)
     place += _KEY_LENGTH.size
     key = data[place : place + length]

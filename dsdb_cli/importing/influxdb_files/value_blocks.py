@@ -1,4 +1,4 @@
-"""Decodes the floats, booleans and strings of TSM blocks, those of many blocks at once."""
+"""Decodes the floats, booleans and strings of TSM blocks, processing many blocks per call."""
 
 from __future__ import annotations
 
@@ -11,20 +11,24 @@ from numpy.typing import NDArray
 
 from dsdb_cli.importing.influxdb_files.number_blocks import DamagedBlock, read_varint
 
-_ONLY_ENCODING = 1  # of floats, booleans and strings
+_ONLY_ENCODING = 1  # the only encoding that InfluxDB uses for floats, booleans and strings
 _SNAPPY = pa.Codec("snappy")
 _MOST_SNAPPY_SAVES = 32
-"""A copy takes at least three bytes for at most 64, so a block that claims more is damaged."""
+"""The maximum Snappy compression ratio. A block that claims a higher ratio is corrupt.
+
+A Snappy copy element needs at least three bytes to produce at most 64.
+"""
 _HEAD_BITS = np.array([1, 1, 2, 13])
 
 
 def decode_floats(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArray[np.float64]:
-    """The floats of all blocks: each is the XOR with the one before, without the zeros at both ends.
+    """Decode the Gorilla-compressed floats of all blocks.
 
-    Where a value begins is known only when the one before is read. So each step reads one value of every block.
+    Each value is stored as its XOR with the previous value, without leading and trailing zeros. The position of a value
+    is known only after the previous value has been read, so each step decodes one value from every block.
     """
     _check_encoding(blocks)
-    order = np.argsort(-counts, kind="stable")  # the longest first, so that those that are still read stand together
+    order = np.argsort(-counts, kind="stable")  # longest first, so that the unfinished blocks are always a prefix
     steps = counts[order]
     words, places, ends = _bit_streams([blocks[place] for place in order.tolist()])
     targets = (np.cumsum(counts) - counts)[order]
@@ -47,7 +51,7 @@ def decode_floats(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArray
 
 
 def _bit_streams(blocks: Sequence[bytes]) -> tuple[NDArray[np.uint64], NDArray[np.int64], NDArray[np.int64]]:
-    """All blocks as words of 64 bits, and the bits where each begins and ends."""
+    """Return all blocks as one array of 64-bit words, with the start and end bit offset of each block."""
     lengths = np.array([len(block) - 1 for block in blocks])
     padded = -(-lengths // 8) * 8
     pieces = [block[1:].ljust(size, b"\0") for block, size in zip(blocks, padded.tolist(), strict=True)]
@@ -63,10 +67,11 @@ def _next_values(
     leading: NDArray[np.int64],
     widths: NDArray[np.int64],
 ) -> NDArray[np.uint64]:
-    """The next value of each block; moves ``places`` behind it, and notes ``leading`` zeros and ``widths``.
+    """Decode the next value of each block, and update ``places``, ``leading`` and ``widths`` in place.
 
-    A bit 0 repeats the value. 10: significant bits at the same place as before. 11: five bits with the number of
-    leading zeros and six with that of significant bits come first.
+    The control bit 0 repeats the previous value. The control bits 10 reuse the previous window of significant bits. The
+    control bits 11 are followed by a new window: five bits for the number of leading zeros, and six bits for the number
+    of significant bits.
     """
     head = _bits_at(words, places)
     kind = (head >> np.uint64(62)).view(np.int64)
@@ -82,7 +87,7 @@ def _next_values(
 
 
 def _bits_at(words: NDArray[np.uint64], places: NDArray[np.int64]) -> NDArray[np.uint64]:
-    """The 64 bits from each place on."""
+    """Return the 64 bits that start at each of the bit offsets in ``places``."""
     index = places >> 6
     shift = (places & 63).view(np.uint64)
     bits: NDArray[np.uint64] = words[index] << shift
@@ -91,7 +96,7 @@ def _bits_at(words: NDArray[np.uint64], places: NDArray[np.int64]) -> NDArray[np
 
 
 def decode_booleans(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArray[np.bool_]:
-    """The booleans of all blocks, a bit for each."""
+    """Decode the booleans of all blocks, which are stored as one bit each."""
     _check_encoding(blocks)
     found = []
     for block, count in zip(blocks, counts.tolist(), strict=True):
@@ -103,7 +108,7 @@ def decode_booleans(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArr
 
 
 def decode_strings(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> Any:
-    """The strings of all blocks as an Arrow array of bytes. Each has its length in front."""
+    """Decode the length-prefixed strings of all blocks into an Arrow binary array."""
     _check_encoding(blocks)
     texts: list[bytes] = []
     for block, count in zip(blocks, counts.tolist(), strict=True):
@@ -119,7 +124,7 @@ def decode_strings(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> Any:
 
 
 def unpack_snappy(data: bytes) -> bytes:
-    """Unpack what begins with its unpacked length. Raises DamagedBlock."""
+    """Decompress a Snappy block, which starts with its uncompressed length. Raises DamagedBlock."""
     size, _ = read_varint(data, 0)
     if size > len(data) * _MOST_SNAPPY_SAVES:
         raise DamagedBlock(f"{len(data)} bytes cannot hold {size}")

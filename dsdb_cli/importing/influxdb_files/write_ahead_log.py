@@ -1,8 +1,8 @@
-"""Reads the write-ahead log of a shard: the points and deletions that are not in a TSM file yet.
+"""Reads the WAL of an InfluxDB shard, which contains the points and deletes that are not yet in a TSM file.
 
-A server that could not write files any more leaves a log of any size behind. So its points are sorted in groups of
-bounded size, and all groups but the last are kept in temporary files. Deletions are read first, because each
-concerns the points before it.
+If a server was unable to write TSM files, its WAL can be arbitrarily large. Points are therefore sorted in groups of
+bounded size, and all groups but the last are spilled to temporary files. Deletes are read first, because each delete
+applies to the points that precede it.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ from dsdb_cli.importing.influxdb_files.value_blocks import unpack_snappy
 from dsdb_cli.importing.source import SourceError
 
 GROUP_BYTES = 256 << 20
-"""Memory for the points of a group: those of a log that InfluxDB moves into files in time, by its default settings."""
+"""The memory limit for one group of points. With InfluxDB's default settings, a healthy WAL fits in one group."""
 
 Report: TypeAlias = "Callable[[str, int, str], None]"
-"""Is told of what is damaged: file, offset, cause."""
+"""A callback that reports corrupt data. Its arguments are the file name, the byte offset and the cause."""
 
 _WRITE, _DELETE, _DELETE_RANGE = 1, 2, 3
 _ENTRY_HEADER = struct.Struct(">BI")
@@ -50,11 +50,11 @@ _VALUES = {
     BlockType.BOOLEAN: np.dtype([("time_ns", ">i8"), ("value", "u1")]),
     BlockType.UNSIGNED: np.dtype([("time_ns", ">i8"), ("value", ">i8")]),
 }
-_RECORD_COST_BYTES = 80  # of a short bytes object with its place in a list
+_RECORD_COST_BYTES = 80  # the overhead of a short bytes object and its list slot
 
 
 class _Entry(NamedTuple):
-    """An entry of the log; ``number`` counts all entries of the shard."""
+    """An entry in an InfluxDB WAL. ``number`` is its sequence number across all WAL files of the shard."""
 
     number: int
     kind: int
@@ -70,12 +70,12 @@ class _Deletion(NamedTuple):
 
 
 class LogGroup:
-    """The points of some entries that follow each other, with the methods of a TSM file."""
+    """The points of consecutive WAL entries, exposed through the same interface as a TSM file."""
 
     name = "the write-ahead log"
 
     def __init__(self, records: dict[tuple[bytes, BlockType], list[bytes]]) -> None:
-        self.deleted: Deleted = {}  # later entries are applied already
+        self.deleted: Deleted = {}  # later deletes have already been applied
         self.size_bytes = 0
         self._index: list[tuple[bytes, BlockType, int, BlockPlace]] = []
         self._blocks: list[bytes] = []
@@ -91,7 +91,7 @@ class LogGroup:
                 self.size_bytes += place.size_bytes
 
     def move_to(self, file: IO[bytes]) -> None:
-        """Keep the values in an empty file instead of in memory. Raises OSError."""
+        """Spill the values from memory to an empty file. Raises OSError."""
         file.writelines(self._blocks)
         file.flush()
         self._file, self._blocks = file, []
@@ -101,11 +101,11 @@ class LogGroup:
         return ((key, [place]) for key, _, _, place in self._index)
 
     def keys(self) -> Iterator[tuple[bytes, int, int, int]]:
-        """Yield each key with its type and its first and last time."""
+        """Yield each key with its type and its first and last timestamp."""
         return ((key, kind, place.first_ns, place.last_ns) for key, kind, _, place in self._index)
 
     def block(self, place: BlockPlace) -> Block:
-        """Return the times and values of a key."""
+        """Return the block that contains the timestamps and values of one key."""
         _, kind, length, _ = self._index[place.offset]
         if self._file is None:
             return Block(kind, length, None, self._blocks[place.offset])
@@ -113,7 +113,7 @@ class LogGroup:
 
 
 class WriteAheadLog:
-    """The log of a shard: the names of its files, oldest first, with the open files."""
+    """The WAL of an InfluxDB shard. ``files`` contains (name, open file) pairs, oldest first."""
 
     def __init__(self, files: Sequence[tuple[str, IO[bytes]]], report: Report) -> None:
         self._files = files
@@ -158,7 +158,7 @@ class WriteAheadLog:
         return found
 
     def _entries(self, report: Report) -> Iterator[_Entry]:
-        """The headers of all entries. Behind an incomplete one, nothing of its file can be read."""
+        """Yield the header of each WAL entry. After an incomplete entry, the rest of that file is skipped."""
         number = 0
         for name, file in self._files:
             descriptor, size = file.fileno(), os.fstat(file.fileno()).st_size
@@ -187,7 +187,7 @@ def _in_file(group: LogGroup, opened: ExitStack) -> LogGroup:
 
 
 def _written(data: bytes) -> Iterator[tuple[bytes, BlockType, list[bytes]]]:
-    """The keys of an entry, each with its type and its times and values."""
+    """Yield each key of a write entry, with its type and its encoded (timestamp, value) records."""
     place = 0
     try:
         while place < len(data):
@@ -216,7 +216,7 @@ def _written(data: bytes) -> Iterator[tuple[bytes, BlockType, list[bytes]]]:
 
 
 def _deleted(kind: int, data: bytes) -> tuple[list[bytes], int, int]:
-    """The keys that an entry deletes, with the first and the last time."""
+    """Return the keys of a delete entry, with the first and last timestamp of the deleted range."""
     if kind == _DELETE:
         return data.split(b"\n"), FIRST_NS, LAST_NS
     try:
@@ -232,7 +232,7 @@ def _deleted(kind: int, data: bytes) -> tuple[list[bytes], int, int]:
 
 
 def _without(records: list[bytes], deletions: list[_Deletion], number: int) -> list[bytes]:
-    """The records of entry ``number`` that no later one deletes."""
+    """Return the records of WAL entry ``number`` that are not deleted by a later entry."""
     later = [deletion for deletion in deletions if deletion.number > number]
     times = [_TIME.unpack_from(record)[0] for record in records]
     return [
@@ -243,7 +243,7 @@ def _without(records: list[bytes], deletions: list[_Deletion], number: int) -> l
 
 
 def decode_logged(kind: BlockType, blocks: Sequence[bytes], counts: NDArray[np.int64]) -> tuple[NDArray[np.int64], Any]:
-    """The times and values of all blocks of a type."""
+    """Decode WAL blocks of one type, and return their concatenated timestamps and values."""
     data = b"".join(blocks)
     if kind is not BlockType.STRING:
         records = np.frombuffer(data, _VALUES[kind])

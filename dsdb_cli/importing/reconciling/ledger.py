@@ -31,7 +31,7 @@ class Count:
 
 
 class Ledger:
-    """The points of one source. Adding a point twice has no effect."""
+    """Records the points that were sent for one source. Adding a point twice has no effect."""
 
     def __init__(self) -> None:
         self._keys = KeyFile()

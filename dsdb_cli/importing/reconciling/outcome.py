@@ -1,4 +1,4 @@
-"""Accounts for every row of an import in its final report. Pure."""
+"""Accounts for every row of an import in the final report. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dsdb_cli.output.table import counted
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What became of the rows that the cluster accepted. The three numbers add up to the accepted rows."""
+    """A breakdown of the rows that the cluster accepted into stored, duplicate and missing rows."""
 
     stored: int
     duplicates: int

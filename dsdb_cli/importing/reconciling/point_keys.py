@@ -1,4 +1,4 @@
-"""Computes the 64-bit keys that identify points. Keys are comparable only within one process. Pure."""
+"""Computes the 64-bit keys that identify points. Keys are comparable only within one process."""
 
 from __future__ import annotations
 

@@ -47,7 +47,7 @@ class Extent:
     complete: dict[str, set[Field]] = field(default_factory=dict)
 
     def add_points(self, series: Sequence[bytes], time_ns: Int64s) -> None:
-        """Extend the series and the time range."""
+        """Extend the tracked series and the time range to include the given points."""
         self.first_ns = int(time_ns.min(initial=self.first_ns))
         self.last_ns = int(time_ns.max(initial=self.last_ns))
         if self.series is not None:
@@ -56,7 +56,7 @@ class Extent:
                 self.series = None
 
     def add_fields(self, measurement: str, fields: set[Field], complete: set[Field]) -> None:
-        """Add the fields of some points. Each of these points has all the ``complete`` fields."""
+        """Record the fields of a batch of points. ``complete`` contains the fields that every point in it has."""
         self.fields.setdefault(measurement, set()).update(fields)
         self.complete.setdefault(measurement, complete).intersection_update(complete)
 

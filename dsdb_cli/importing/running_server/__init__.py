@@ -1,14 +1,14 @@
-"""Copies from a running InfluxDB 1.x or DSDB over HTTP.
+"""Imports from a running InfluxDB 1.x or DSDB server over HTTP.
 
 ::
 
     source                          reads databases and retention policies in turn
-    inventory                       lists and counts the server again, for the final verification
-    plan, parallel                  divide a retention policy into requests of bounded size, and run them
+    inventory                       lists and counts the server's data again, for the final verification
+    plan, parallel                  split a retention policy into requests of bounded size, and run them
     overlaps                        reads every type of a field if shard groups overlap
     reader, rows                    run the statements of a request and convert their rows to line protocol
-    catalog, counts                 SHOW statements; counts and sums of measurements
-    selects                         splits a SELECT that exceeds a limit of the server
+    catalog, counts                 run SHOW statements; count and sum the values of measurements
+    selects                         splits a SELECT that exceeds a server limit
     connection, answers, old_text   send queries and decode their chunked responses
 """
 
@@ -20,12 +20,12 @@ from dsdb_cli.importing.source import Source
 
 
 def recognise(found: Input) -> bool:
-    """Whether the input is an address."""
+    """Return True if the input is a URL."""
     return found.path is None
 
 
 def open_source(found: Input, options: SourceOptions) -> Source:
-    """The source for the server at an address. Raises ShellError where none answers."""
-    from dsdb_cli.importing.running_server.source import connect_source  # needs Arrow, which takes long to load
+    """Return the source for the server at a URL. Raise ShellError if the server is unreachable."""
+    from dsdb_cli.importing.running_server.source import connect_source  # imports Arrow, which is slow to load
 
     return connect_source(found.location, options)

@@ -1,4 +1,4 @@
-"""Divides a chunked answer into its documents while it arrives."""
+"""Splits a chunked query response into JSON or MessagePack documents as it arrives."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from dsdb_cli.importing.running_server import old_text
 
 MSGPACK = "application/x-msgpack"
 _BEGIN = b"\x81\xa7results"
-"""How a document in MessagePack begins."""
+"""The bytes with which every MessagePack response document starts."""
 _MAX_DOCUMENT_BYTES = 64 << 20
-"""More than a chunk of an answer has."""
+"""An upper bound for the size of one chunk of a response."""
 
 
 def documents(
@@ -32,7 +32,7 @@ def documents(
         try:
             document = _unpacked(held, on_recoded)
         except ValueError:
-            # A text may hold what looks like a beginning. The rest of its document follows then.
+            # A string value can contain the start marker. In that case, the rest of the document follows.
             if len(held) > _MAX_DOCUMENT_BYTES:
                 raise
             continue

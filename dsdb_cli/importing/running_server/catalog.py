@@ -70,15 +70,16 @@ def read_measurements(server: Server, database: str, policy: str) -> list[Measur
 
 
 def _take(found: dict[str, _Value], name: str) -> _Value | None:
-    """Return the entry of a name. If a name exists in UTF-8 and in another encoding, the recoded name becomes the key.
+    """Return the entry for a name, removing it if ``name`` is recoded so that the caller reinserts it under that key.
 
-    The regular expression for a recoded name matches both.
+    If a name exists both in UTF-8 and in another encoding, the recoded name must be the key, because its regular
+    expression matches both.
     """
     return found.pop(name, None) if isinstance(name, Recoded) else found.get(name)
 
 
 def duration_ns(text: str) -> int:
-    """Return the nanoseconds of a duration as Go prints it, such as ``168h0m0s``."""
+    """Convert a Go duration string such as ``168h0m0s`` to nanoseconds."""
     match = _DURATION.fullmatch(text)
     hours, minutes, seconds = (int(part or 0) for part in match.groups()) if match else (0, 0, 0)
     return ((hours * 60 + minutes) * 60 + seconds) * 1_000_000_000

@@ -16,7 +16,7 @@ from dsdb_cli.server.retry import retry, retry_wait_s
 from dsdbd.errors import STALE_RESULT
 
 REQUESTS_AT_ONCE = 3
-"""More would hardly be quicker, and would leave the server little for others."""
+"""The number of concurrent requests to the source. More would gain little and would starve its other clients."""
 _ROWS_PER_CHUNK = 10_000
 _BUSY = "max-concurrent-queries limit exceeded"
 
@@ -30,10 +30,10 @@ class QueryFailed(SourceError):
 
 
 class Server:
-    """A running InfluxDB 1.x or DSDB. Safe for threads.
+    """A thread-safe connection to a running InfluxDB 1.x or DSDB server.
 
-    Every response is requested in chunks, because ``max-row-limit`` truncates all other responses. ``recoded`` is an
-    example of the strings that were not valid UTF-8, if there were any.
+    Every response is requested in chunks, because ``max-row-limit`` truncates unchunked responses. ``recoded`` is an
+    example of a string that was not valid UTF-8, if there was one.
     """
 
     def __init__(self, client: Client) -> None:
@@ -42,7 +42,7 @@ class Server:
 
     @property
     def url(self) -> str:
-        """The address of the server."""
+        """The URL of the source server."""
         return self._clients.endpoint.url
 
     def show(self, statement: str, database: str = "", policy: str = "") -> list[tuple[str, dict[str, Any]]]:
@@ -104,8 +104,8 @@ class Server:
         body = urlencode({"q": text}, errors="surrogateescape").encode()
         headers = {
             "Content-Type": "application/x-www-form-urlencoded",
-            "Accept": MSGPACK,  # a server that does not know it responds in JSON
-            "Accept-Encoding": "identity",  # compression costs both sides more than a local network gains
+            "Accept": MSGPACK,  # a server without MessagePack support responds in JSON
+            "Accept-Encoding": "identity",  # on a local network, compression costs more than it saves
         }
         with self._clients.client() as client:
             answer = retry(lambda: client.open("POST", target, body, headers))

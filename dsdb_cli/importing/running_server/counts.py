@@ -16,7 +16,7 @@ from dsdb_cli.shell.command_parser import quote_identifier
 from dsdbd.model.field_type import FieldType
 
 MAX_MEASUREMENTS_PER_STATEMENT = 50
-"""A statement costs about ten times as much as a further measurement in it."""
+"""Measurements are counted in groups, because a statement costs about ten times as much as an extra measurement."""
 NUMBERS = frozenset({FieldType.FLOAT, FieldType.INTEGER})
 
 Sums = Literal["none", "native", "float"]
@@ -24,9 +24,9 @@ Sums = Literal["none", "native", "float"]
 
 @dataclass(slots=True)
 class Counted:
-    """The number of values of each field, the sum of all numbers, and the types that certainly have values.
+    """The value count of each field, the sum of all numeric values, and the field types known to have values.
 
-    ``error`` is the reason why some values could not be counted.
+    ``error`` is the reason why some values could not be counted, if any.
     """
 
     fields: Counter[str] = field(default_factory=Counter)
@@ -77,7 +77,7 @@ def count_values(
 def complete_results(
     server: Server, selects: Sequence[Select], cuts_ns: Sequence[int] = ()
 ) -> dict[Select, list[Mapping[str, Any]] | str]:
-    """Return the series or the error of each statement that was finally run. For statements with small results."""
+    """Run statements with small results, and return the series or the error of each one after any splitting."""
     series: dict[Select, list[Mapping[str, Any]]] = {}
     errors = {}
     for event in run_selects(server, selects, cuts_ns):
@@ -91,7 +91,7 @@ def complete_results(
 
 
 def _groups(wanted: Sequence[tuple[Measurement, Sequence[Span]]]) -> Iterator[dict[str, int]]:
-    """Yield the names and indexes of the measurements that one statement can count: those with identical fields."""
+    """Yield groups of measurements with identical fields, as {name: index}. One statement can count each group."""
     groups: dict[Hashable, list[int]] = {}
     for index, (measurement, spans) in enumerate(wanted):
         shares = measurement.types and measurement.has_one_type_each and is_quotable(measurement.name)

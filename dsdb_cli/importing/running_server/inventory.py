@@ -1,7 +1,7 @@
-"""Lists and counts what a server holds, for the verification of an import.
+"""Lists and counts the data on a source server, to verify an import.
 
-Nothing here is taken from the copy. The counts do not depend on the list of shards, and the measurements come from
-``SHOW MEASUREMENTS`` as well as from ``SHOW FIELD KEYS``, so an omission in the lists that the copy used is detected.
+The inventory is independent of the copy. Its counts do not depend on the shard list, and its measurements come from
+both ``SHOW MEASUREMENTS`` and ``SHOW FIELD KEYS``, so it detects omissions in the lists that the copy used.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from dsdb_cli.importing.source import Total
 def policy_totals(
     server: Server, database: str, policy: Policy, spans_of: Callable[[str], Sequence[Span]]
 ) -> Iterator[Total]:
-    """Yield the totals of a retention policy. ``spans_of`` returns the time ranges to count of a measurement."""
+    """Yield the totals of a retention policy. ``spans_of`` returns the time ranges to count for a measurement."""
     measurements = {row["name"]: Measurement(row["name"], {}) for _, row in server.show("SHOW MEASUREMENTS", database)}
     measurements |= {one.name: one for one in read_measurements(server, database, policy.name)}
     wanted = [

@@ -1,4 +1,4 @@
-"""Decodes MessagePack whose texts may be anything: InfluxDB 1.x stores bytes that are no UTF-8 as they come."""
+"""Decodes MessagePack whose strings may not be valid UTF-8, because InfluxDB 1.x stores arbitrary bytes."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def decode(document: bytes, on_recoded: Callable[[str], None] = lambda _: None) 
 
 
 def _value(document: bytes, at: int, recoded: list[str]) -> tuple[Any, int]:
-    """The value that begins at ``at``, and where it ends."""
+    """Decode the MessagePack value at offset ``at``, and return it with its end offset."""
     first = document[at]
     at += 1
     if first < 0x80 or first >= 0xE0:

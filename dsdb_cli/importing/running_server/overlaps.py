@@ -26,7 +26,7 @@ Casts = list[tuple[str, FieldType]]
 
 
 class Overlaps:
-    """The time ranges of a retention policy that several shard groups cover."""
+    """Chooses the field types to select in the time ranges that are covered by more than one shard group."""
 
     def __init__(self, server: Server, database: str, policy: Policy) -> None:
         self._server = server

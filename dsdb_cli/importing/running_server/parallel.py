@@ -1,4 +1,4 @@
-"""Does several jobs at the same time whose results arrive bit by bit."""
+"""Runs several jobs concurrently and streams their results."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ _POLL_S = 0.2
 
 
 class _Stopped(Exception):
-    """Nobody wants the items any more."""
+    """Raised in a worker thread when the consumer has stopped reading results."""
 
 
 def read_jobs(
     jobs: Iterable[_Job], work: Callable[[_Job], Iterator[_Item]], threads: int
 ) -> Iterator[tuple[int, _Item | None]]:
-    """The items of all jobs as they come, each with the number of its job; None when a job is done.
+    """Run jobs in threads, and yield (job number, item) as items arrive. The item is None when a job finishes.
 
-    A few items wait at most; then the jobs wait. Raises the error of a job.
+    Only a few items are buffered, after which the jobs block. An exception raised by a job is re-raised.
     """
     ready: queue.Queue[tuple[int, _Item | None, BaseException | None]] = queue.Queue(threads * _HELD_PER_THREAD)
     stopped = threading.Event()

@@ -1,4 +1,4 @@
-"""Divides the points of a retention policy into requests. Pure."""
+"""Splits the points of a retention policy into requests of bounded size. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -12,23 +12,23 @@ from dsdb_cli.importing.schema import ShardGroup
 from dsdbd.model.field_type import FieldType
 
 VALUES_PER_REQUEST = 1_000_000
-"""What a request is to answer with, about: it is what an import that broke off reads once more."""
+"""The target number of values per response. It also bounds how much an interrupted import has to reread."""
 STATEMENTS_PER_REQUEST = 100
 
 
 class Span(NamedTuple):
-    """A range of time; ``end_ns`` does not belong to it."""
+    """A time range from ``start_ns`` (inclusive) to ``end_ns`` (exclusive)."""
 
     start_ns: int
     end_ns: int
 
     def within(self, other: Span) -> Span:
-        """The part that lies in ``other``; it may be empty."""
+        """Return the intersection with ``other``, which may be empty."""
         return Span(max(self.start_ns, other.start_ns), min(self.end_ns, other.end_ns))
 
     @property
     def is_empty(self) -> bool:
-        """Whether no time lies in it."""
+        """True if the time range contains no timestamps."""
         return self.start_ns >= self.end_ns
 
     def parts(self, values: float) -> list[Span]:
@@ -40,7 +40,7 @@ class Span(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Measurement:
-    """A measurement: the types that each field has in one shard or another, and the number of its values."""
+    """A measurement on the source server, with the types of each field across all shards and its number of values."""
 
     name: str
     types: Mapping[str, frozenset[FieldType]]
@@ -48,13 +48,13 @@ class Measurement:
 
     @property
     def has_one_type_each(self) -> bool:
-        """Whether each field has the same type in all shards, so that a statement may read several."""
+        """True if each field has the same type in all shards, so that one statement can read several shards."""
         return all(len(types) == 1 for types in self.types.values())
 
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """One statement: a measurement in a range of time."""
+    """The measurement and time range that one SELECT statement reads."""
 
     measurement: Measurement
     span: Span
@@ -62,9 +62,10 @@ class Read:
 
 @dataclass(frozen=True, slots=True)
 class Done:
-    """What is copied of a policy: all before ``span``, and in it what is before ``measurement`` and ``time_ns``.
+    """The progress of copying a retention policy.
 
-    Measurements are copied in the order of their names.
+    All points before ``span`` have been copied. Within ``span``, measurements are copied in name order: those before
+    ``measurement`` are complete, and ``measurement`` itself is copied up to ``time_ns``.
     """
 
     span: Span
@@ -74,7 +75,7 @@ class Done:
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """Statements that are sent together, and how far the policy is copied when they and all before are answered."""
+    """Statements that are sent in one request. ``done`` is the progress once this and all earlier requests complete."""
 
     reads: tuple[Read, ...]
     done: Done
@@ -83,14 +84,14 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Stage:
-    """Consecutive time ranges that are copied while the cluster has one shard duration. 0 leaves it unchanged."""
+    """Consecutive time ranges that are copied with the same shard duration. A duration of 0 means no change."""
 
     spans: Sequence[Span]
     shard_duration_ns: int = 0
 
     @property
     def span(self) -> Span:
-        """The time from the start of the first range to the end of the last range."""
+        """The time range from the start of the stage's first range to the end of its last range."""
         return Span(self.spans[0].start_ns, self.spans[-1].end_ns)
 
 
@@ -137,7 +138,10 @@ def stages(groups: Sequence[ShardGroup], durations_ns: Mapping[int, int], wanted
 
 
 def plan(measurements: Sequence[Measurement], shards: Sequence[Span], done: Done | None = None) -> Iterator[Request]:
-    """Requests for everything that is not ``done``, oldest shards first: the cluster then fills one after the other."""
+    """Yield the requests for all data that is not yet ``done``.
+
+    The oldest shards are read first, so that the cluster fills its shards one at a time.
+    """
     measurements = sorted((one for one in measurements if one.values), key=lambda one: one.name)
     if not shards or not measurements:
         return
@@ -153,7 +157,7 @@ def plan(measurements: Sequence[Measurement], shards: Sequence[Span], done: Done
 def _requests(
     measurements: Sequence[Measurement], shards: Sequence[Span], shard_count: int, done: Done | None
 ) -> Iterator[Request]:
-    """Requests for some shards that follow each other."""
+    """Yield the requests for a run of consecutive shards."""
     span = Span(shards[0].start_ns, shards[-1].end_ns)
     reads: list[Read] = []
     values = 0.0
@@ -177,7 +181,7 @@ def _requests(
 def _reads(
     measurement: Measurement, shards: Sequence[Span], span: Span, wanted: Span, per_shard: float
 ) -> Iterator[tuple[Read, float]]:
-    """Statements for one measurement, each with the number of values that it may answer with."""
+    """Yield the statements for one measurement, each with the estimated number of values that it returns."""
     ranges = (
         [(span, per_shard * len(shards))] if measurement.has_one_type_each else [(one, per_shard) for one in shards]
     )

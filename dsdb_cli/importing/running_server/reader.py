@@ -19,14 +19,14 @@ ROWS_PER_BATCH = 20_000
 
 
 class Batch(NamedTuple):
-    """Lines of line protocol. ``points`` does not include the lines that an earlier batch already had."""
+    """A batch of line protocol. The count ``points`` excludes lines that were already part of an earlier batch."""
 
     body: bytes
     points: int
 
 
 class PolicyReader:
-    """Reads the points of one retention policy. Safe for threads."""
+    """Reads the points of one retention policy from a source server. This class is thread-safe."""
 
     def __init__(self, server: Server, database: str, policy: Policy) -> None:
         self._server = server
@@ -55,7 +55,10 @@ class PolicyReader:
             yield Batch(b"".join(bodies), max(points, 0))
 
     def _rows(self, reads: Sequence[Read]) -> Iterator[Rows | Mistake | int]:
-        """Yield the rows. A number indicates that this many rows will be yielded again, because a statement failed."""
+        """Yield the result rows.
+
+        An integer item is the number of rows that will be repeated because a statement failed.
+        """
         casts = [self._overlaps.casts(read.measurement, read.span) for read in reads]
         selects = [
             Select(number, *self._target, (read.measurement.name,), _columns(casts[number]), read.span, by_series=True)

@@ -16,7 +16,7 @@ from dsdbd.model.line_protocol.writer import format_lines, joined
 from dsdbd.model.series import Series
 
 Fields = Sequence[tuple[str, FieldType | None]]
-"""The field key and the type of each column after the time. If the type is None, it is that of the values."""
+"""The field key and type of each column after ``time``. If the type is None, it is inferred from the values."""
 _NAME_PROBLEM = (
     'InfluxDB returns the measurement name instead of the field "_name", so this field is not copied. Import a backup '
     "to copy it"
@@ -24,7 +24,7 @@ _NAME_PROBLEM = (
 
 
 class Rows:
-    """Rows of any number of series of one measurement. ``problems`` describes the names that cannot be copied."""
+    """Collects result rows from the series of one measurement. ``problems`` describes names that cannot be imported."""
 
     def __init__(self, measurement: str, fields: Fields) -> None:
         self.measurement = measurement
@@ -36,11 +36,11 @@ class Rows:
 
     @property
     def count(self) -> int:
-        """The number of rows."""
+        """The number of rows collected so far."""
         return len(self._rows)
 
     def add(self, tags: Mapping[str, str], rows: Sequence[Sequence[Any]]) -> None:
-        """Add rows of a series. A tag that the series does not have is empty."""
+        """Add the rows of one series. Tags with an empty value are omitted from the series key."""
         series = Series(self.measurement, tuple(sorted((name, value) for name, value in tags.items() if value)))
         if problem := series_problem(series):
             self.problems.add(problem)
@@ -50,7 +50,7 @@ class Rows:
         self._rows += rows
 
     def lines(self) -> tuple[bytes, int]:
-        """Return the rows as lines, and the number of lines."""
+        """Return the rows as line protocol, and the number of lines."""
         if not self._rows:
             return b"", 0
         times, *cells = zip(*self._rows, strict=True)

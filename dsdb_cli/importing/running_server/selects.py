@@ -22,16 +22,16 @@ _ASCII_SYMBOL = re.compile(r"[^\w\x80-\U0010ffff]")
 _SERIES_LIMIT = "max-select-series limit"
 _SIZE_LIMITS = ("max-select-point limit", "query-timeout limit")
 _MIN_SPLIT_NS = 1_000_000_000
-"""A shorter time range is split by series first."""
+"""A statement whose time range is shorter than this is split by series before it is split by time."""
 
 _TagValues = tuple[tuple[str, tuple[str, ...]], ...]
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Select:
-    """A statement. ``number`` identifies it for the caller, and is inherited by the statements it is split into.
+    """A SELECT statement. ``number`` identifies it to the caller, and is inherited by the parts if it is split.
 
-    ``tags`` has the tag values that ``conditions`` still allow; None if the tag values have not been listed yet.
+    ``tags`` contains the tag values that ``conditions`` still allow, or None if they have not been listed yet.
     """
 
     number: int
@@ -46,7 +46,7 @@ class Select:
 
     @property
     def subject(self) -> tuple[int, tuple[str, ...]]:
-        """What the parts of a statement have in common after it is split by time or by series."""
+        """The key that all parts of a statement share after it is split by time or by series."""
         return self.number, self.measurements
 
     @property
@@ -63,26 +63,29 @@ class Select:
 
 
 class Chunk(NamedTuple):
-    """Some rows of one series: a mapping with ``name``, ``tags``, ``columns`` and ``values``."""
+    """A chunk of rows from one series. ``series`` has the keys ``name``, ``tags``, ``columns`` and ``values``."""
 
     select: Select
     series: Mapping[str, Any]
 
 
 class Failure(NamedTuple):
-    """The chunks of a statement may be incomplete. If ``error`` is empty, all of its rows will be yielded again."""
+    """Signals that a statement failed, so its chunks may be incomplete.
+
+    If ``error`` is empty, the statement is retried and all of its rows are yielded again.
+    """
 
     select: Select
     error: str = ""
 
 
 def is_quotable(name: str) -> bool:
-    """Return whether a statement can contain a name. Only a regular expression finds a name that is not UTF-8."""
+    """Return True if a name can be written as a quoted identifier. Other names need a regular expression."""
     return not isinstance(name, Recoded) and _REPLACED not in name and "\r" not in name and "\0" not in name
 
 
 def source_text(database: str, policy: str, measurement: str) -> str:
-    """Return a measurement as the FROM clause specifies it."""
+    """Return the fully qualified name of a measurement for a FROM clause."""
     name = quote_identifier(measurement) if is_quotable(measurement) else f"/^{_pattern(measurement)}$/"
     return f"{quote_identifier(database)}.{quote_identifier(policy)}.{name}"
 
@@ -93,7 +96,7 @@ def _pattern(name: str) -> str:
 
 
 def run_selects(server: Server, selects: Sequence[Select], cuts_ns: Sequence[int] = ()) -> Iterator[Chunk | Failure]:
-    """Yield the rows of statements. ``cuts_ns`` are the preferred times at which to split one, in ascending order."""
+    """Run the statements and yield their rows. ``cuts_ns`` lists the preferred split times in ascending order."""
     requests = deque([selects])
     while requests:
         request = requests.popleft()
@@ -124,7 +127,7 @@ def run_selects(server: Server, selects: Sequence[Select], cuts_ns: Sequence[int
 
 
 def _halves(server: Server, select: Select, error: str, cuts_ns: Sequence[int]) -> list[Select]:
-    """Return two smaller statements that may succeed, or none."""
+    """Split a failed statement into two smaller ones, or return an empty list if splitting cannot help."""
     is_too_large = any(limit in error for limit in _SIZE_LIMITS)
     if len(select.measurements) > 1:
         middle = len(select.measurements) // 2

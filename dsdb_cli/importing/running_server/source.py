@@ -1,4 +1,7 @@
-"""The source for a running server: databases and retention policies, then points, then continuous queries and users."""
+"""The import source for a running server.
+
+It yields databases and retention policies first, then points, and finally continuous queries and users.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +41,7 @@ from dsdbd.model.timestamps import MAX_TIME_NS, MIN_TIME_NS
 _EXPIRY_MARGIN_NS = 60_000_000_000
 """Points that expire within this time are not copied, because the cluster would reject them when they arrive."""
 _CLOCK_MARGIN_NS = 60_000_000_000
-"""The clocks of clients may be this far ahead."""
+"""The assumed maximum by which client clocks run ahead."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,10 +66,10 @@ class _Content:
 
 
 class _Position(NamedTuple):
-    """How far an import is. Retention policies are copied in the order of their ``target``.
+    """The resume position of an import. Retention policies are copied in ``target`` order.
 
-    ``finished`` has the time ranges of the stages of this retention policy that are copied completely, and ``stage``
-    the time range of the stage to which ``done`` applies.
+    ``finished`` contains the time ranges of the completed stages of the current retention policy, and ``stage`` is the
+    time range of the stage that ``done`` refers to.
     """
 
     started_ns: int
@@ -80,13 +83,13 @@ class _Position(NamedTuple):
 
     @staticmethod
     def parse(text: str) -> _Position:
-        """Raises ValueError or TypeError for a position of another version."""
+        """Parse a saved position. Raise ValueError or TypeError if it was written by a different version."""
         started_ns, (database, policy), finished, stage, span, name, time_ns = json.loads(text)
         spans = tuple(Span(*one) for one in finished)
         return _Position(started_ns, (database, policy), spans, Span(*stage), Done(Span(*span), name, time_ns))
 
     def copied(self, measurement: str) -> list[Span]:
-        """Return the time ranges of a measurement of the current retention policy that are copied."""
+        """Return the time ranges that have already been copied for a measurement in the current retention policy."""
         done = self.done
         end_ns = done.span.end_ns if measurement < done.measurement else done.span.start_ns
         return [*self.finished, Span(self.stage.start_ns, done.time_ns if measurement == done.measurement else end_ns)]
@@ -108,7 +111,7 @@ def connect_source(location: str, options: SourceOptions) -> RunningServer:
 
 
 class RunningServer:
-    """A running InfluxDB 1.x or DSDB."""
+    """An import source that reads from a running InfluxDB 1.x or DSDB server."""
 
     def __init__(self, server: Server, options: SourceOptions) -> None:
         self._server = server
@@ -187,7 +190,7 @@ class RunningServer:
         return chosen
 
     def _wanted(self, policy: Policy) -> Span:
-        """Return the time range to copy of a retention policy."""
+        """Return the time range to copy for a retention policy, excluding points that are about to expire."""
         start_ns = self._options.since_ns
         if policy.duration_ns:
             start_ns = max(start_ns, time.time_ns() - policy.duration_ns + _EXPIRY_MARGIN_NS)
@@ -206,7 +209,7 @@ class RunningServer:
         return _Content(database, policy, found)
 
     def _policy(self, content: _Content, after: _Position | None) -> Iterator[Item]:
-        """Yield the points of a retention policy. Their ``read`` is the number of its values that have been read."""
+        """Yield the points of a retention policy. ``Points.read`` is the number of values read so far."""
         policy, wanted = content.policy, self._wanted(content.policy)
         if self._options.since_ns < wanted.start_ns and any(one.start_ns < wanted.start_ns for one in policy.groups):
             yield policy.expiry_note(content.database)

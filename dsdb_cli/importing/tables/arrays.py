@@ -1,4 +1,4 @@
-"""Small operations on Arrow string arrays that the table readers share. Pure."""
+"""Helper functions for Arrow string arrays, shared by the table readers."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ def to_numpy(array: Any) -> Any:
 
 
 def matches(cells: Any, pattern: str) -> Bools:
-    """Return which cells contain a match of a regular expression."""
+    """Return a mask of the cells that contain a match for a regular expression."""
     found: Bools = to_numpy(pc.match_substring_regex(cells, pattern).fill_null(False))
     return found
 
 
 def first_of(cells: Any, chosen: Bools) -> str:
-    """Return the first chosen cell, or an empty string if none is chosen."""
+    """Return the first cell selected by the mask ``chosen``, or an empty string if none is selected."""
     return str(cells[int(chosen.argmax())]) if chosen.any() else ""
 
 
 def integers(cells: Any) -> Int64s:
-    """Convert strings of digits. An empty string or a null is 0."""
+    """Convert strings of digits to integers. An empty string or a null becomes 0."""
     found: Int64s = to_numpy(pc.utf8_lpad(cells.fill_null(""), 1, "0").cast(pa.int64()))
     return found
 

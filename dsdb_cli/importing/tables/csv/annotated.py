@@ -1,4 +1,4 @@
-"""Reads the annotated CSV of InfluxDB 2: a value in each row, and the types and tags of each table above it."""
+"""Reads InfluxDB 2 annotated CSV, which has one value per row and type annotations above each table."""
 
 from __future__ import annotations
 
@@ -36,12 +36,12 @@ _TYPES = {
 
 
 def recognise(found: Input) -> bool:
-    """Whether the file begins with an annotation."""
+    """Return True if the file starts with an InfluxDB 2 CSV annotation."""
     return found.head.startswith((b"#datatype,", b"#group,", b"#default,"))
 
 
 def open_source(found: Input, options: SourceOptions) -> TableSource:
-    """Return the source for such a file."""
+    """Return the source for an annotated CSV file."""
     path = found.path
     assert path is not None
     return TableSource(path, options, lambda: AnnotatedCsv(path))
@@ -49,14 +49,14 @@ def open_source(found: Input, options: SourceOptions) -> TableSource:
 
 @dataclass(slots=True)
 class _Table:
-    """Annotations and names of the columns of the rows that follow."""
+    """The annotations and column names of one table in an annotated CSV file."""
 
     types: list[str] = field(default_factory=list)
     groups: list[str] = field(default_factory=list)
     names: list[str] = field(default_factory=list)
 
     def tags(self) -> list[int]:
-        """Columns that are tags: those that group the table, or else every one that InfluxDB has not added."""
+        """Return the indexes of the tag columns, which are all string columns that InfluxDB does not reserve."""
         return [place for place, name in enumerate(self.names) if name not in _OWN and self.types[place] == "string"]
 
     def omitted(self) -> list[str]:
@@ -65,7 +65,7 @@ class _Table:
 
 
 class AnnotatedCsv:
-    """One file. Its annotations determine the types and the tags, so nothing is guessed."""
+    """An annotated CSV file. Its annotations determine the types and the tags, so nothing is inferred."""
 
     zone = ""
     tags: Sequence[str] = ()
@@ -103,7 +103,7 @@ class AnnotatedCsv:
             yield from self._rows(table, waiting, 1.0)
 
     def _header(self, table: _Table, row: list[str], line: int) -> _Table:
-        """The table with one more annotation, or with the names of its columns."""
+        """Apply an annotation row or a header row, and return the updated table."""
         if row[0].startswith("#"):
             begun = _Table() if table.names else table
             if row[0] == "#datatype":
@@ -146,7 +146,7 @@ class AnnotatedCsv:
 
 
 def _value(text: str, kind: Any) -> object:
-    """Convert a cell. Raises ValueError for a number that cannot be stored."""
+    """Convert a cell to the given Arrow type. Raise ValueError for a number that cannot be stored."""
     if not text or kind == pa.string():
         return text or None
     if kind == pa.bool_():

@@ -1,4 +1,7 @@
-"""The fields of a CSV file: their types, their decimal separator, and the extra fields for words. Pure."""
+"""Infers the field types and decimal separators of a CSV file. This module performs no I/O.
+
+If a numeric column also contains words, the words are stored in an additional string field.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,10 @@ from dsdb_cli.importing.tables.names import unused_name, wanted_type
 
 
 class Fields:
-    """Call ``add`` with all cells, then ``decide``, and then ``convert``. Each measurement has its own types."""
+    """Infers and converts the fields of a CSV file, separately for each measurement.
+
+    Call ``add`` with all cells, then ``decide``, and then ``convert``.
+    """
 
     def __init__(self, path: Path, options: TableOptions) -> None:
         self._path = path
@@ -24,7 +30,7 @@ class Fields:
         self._decimal_separator = "."
 
     def add(self, measurement: str, key: str, cells: Any) -> None:
-        """Examine a block of a column."""
+        """Examine a block of cells from one column to infer the column's type."""
         if (measurement, key) not in self._columns:
             self._columns[measurement, key] = ColumnValues(
                 key, wanted_type(self._options.types, key), self._options.missing
@@ -32,7 +38,10 @@ class Fields:
         self._columns[measurement, key].add(cells)
 
     def decide(self, delimiter: str, unnamed_first_columns: Collection[str], *, is_american: bool) -> None:
-        """Choose the types. Raises SourceError if -types cannot be applied or the decimal separator is in doubt."""
+        """Choose the field types.
+
+        Raise SourceError if -types cannot be applied or the decimal separator is ambiguous.
+        """
         for (measurement, key), column in self._columns.items():
             wanted = wanted_type(self._options.types, key)
             if problem := column.decide():
@@ -47,7 +56,7 @@ class Fields:
         self._decimal_separator = self._options.decimal or self._common_separator(delimiter, is_american=is_american)
 
     def _common_separator(self, delimiter: str, *, is_american: bool) -> str:
-        """Return the decimal separator for the columns that do not show it themselves."""
+        """Return the decimal separator for the columns whose values do not reveal it."""
         floats = [(key, column) for (_, key), column in self._columns.items() if column.kind == "float"]
         shown = {column.decimal_separator for _, column in floats} - {""}
         if len(shown) == 1:
@@ -89,7 +98,7 @@ class Fields:
         return column.decimal_separator or self._decimal_separator
 
     def convert(self, measurement: str, key: str, cells: Any) -> dict[str, Any]:
-        """Return the fields for a block of a column: none, the values, or the values and the words."""
+        """Convert a block of a column to its fields: none, the values, or the values and a separate field for words."""
         column = self._columns.get((measurement, key))
         if column is None or not column.kind or key in self._row_indexes:
             return {}

@@ -1,4 +1,4 @@
-"""Splits the column ``tags`` of the CSV that InfluxDB 1.x writes. Pure."""
+"""Splits the ``tags`` column of InfluxDB 1.x CSV output into one column per tag key."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import pyarrow as pa
 
 
 def unpacked_tags(texts: Any) -> dict[str, Any]:
-    r"""Tags that stand in one column as ``host=a,region=eu\ west``: a column for each key."""
+    """Split a column of tag sets such as ``host=a,region=eu`` into one column per tag key."""
     encoded = texts.dictionary_encode()
     distinct = [dict(_pairs(text)) for text in encoded.dictionary.to_pylist()]
     keys = sorted({key for tags in distinct for key in tags})
@@ -16,7 +16,7 @@ def unpacked_tags(texts: Any) -> dict[str, Any]:
 
 
 def _pairs(text: str) -> list[tuple[str, str]]:
-    """Keys and values, with the escapes of line protocol."""
+    """Parse a tag set that uses line protocol escapes into (key, value) pairs."""
     pairs, key, part = [], "", ""
     letters = iter(f"{text},")
     for letter in letters:

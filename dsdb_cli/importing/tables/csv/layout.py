@@ -1,6 +1,6 @@
-"""Finds the delimiter, the header and the first data row of a CSV file. Pure.
+"""Finds the delimiter, the header and the first data row of a CSV file. This module performs no I/O.
 
-Titles and metadata can contain numbers and dates, so the search starts from the data: most rows have a time, or at
+Titles and metadata can contain numbers and dates, so the search starts from the data: most rows have a timestamp, or at
 least a number, in one key column. The header is the best row of names above the first such rows.
 """
 
@@ -24,7 +24,7 @@ DELIMITER_NAMES = {",": "comma", ";": "semicolon", "\t": "tab", "|": "vertical b
 _EXAMINED_ROWS = 2_000
 _MAX_HEADER_LINES = 8
 _MIN_BODY_ROWS = 30
-"""This many consecutive rows with times are data and not metadata."""
+"""The number of consecutive rows with timestamps that identifies them as data rather than metadata."""
 _ANYTHING = re.compile("")
 _NUMBER = re.compile(r"[+\-−]?[.,]?\d[\d.,]*(?:[eE][+-]?\d+)?")
 _MONTH = r"(?:jan|feb|m[aä]r|apr|ma[iy]|jun|jul|aug|sep|o[ck]t|nov|de[cz])[a-z]*"
@@ -44,7 +44,10 @@ class _Row(NamedTuple):
 
 
 class _Rating(NamedTuple):
-    """How much a row looks like the header, in order of importance. ``is_titled``: it names the time column."""
+    """How closely a row resembles a header, with the criteria in order of importance.
+
+    ``is_titled`` is true if the row contains the name of a time column.
+    """
 
     is_titled: bool
     is_complete: bool
@@ -78,7 +81,7 @@ class Layout:
 
 
 def csv_reader(lines: Iterable[str], delimiter: str) -> Any:
-    """Return a ``csv.reader``."""
+    """Return a ``csv.reader`` for the lines. A space delimiter matches any run of spaces and tabs."""
     if delimiter == " ":
         lines = (line.replace("\t", " ").strip() + "\n" for line in lines)
     return csv.reader(lines, delimiter=delimiter, skipinitialspace=True)
@@ -100,7 +103,7 @@ def is_value(cell: str) -> bool:
 
 
 def looks_like_table(head: str) -> bool:
-    """Return whether a text has a header and a column of times."""
+    """Return True if the start of a file has a header with a time column."""
     layout = find_layout(head, TableOptions())
     return layout is not None and layout.delimiter != " " and any(map(is_time_name, layout.names))
 
@@ -137,7 +140,7 @@ def _earlier_table(head: str, later: Layout) -> Layout | None:
 
 
 def _rows(text: str, delimiter: str) -> Iterator[_Row]:
-    """Yield the rows that have a cell. A comment is one line, even if it contains a quote."""
+    """Yield the non-empty rows. A comment always ends at its line, even if it contains an unbalanced quote."""
     lines = io.StringIO(text, newline="")
     balanced = (line.replace('"', "") if line.startswith("#") and line.count('"') % 2 else line for line in lines)
     reader, first_line = csv_reader(balanced, delimiter), 1
