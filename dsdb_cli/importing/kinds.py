@@ -64,11 +64,11 @@ def open_source(location: str, options: SourceOptions) -> Source:
             f"{location} has no points to import. For the points of this node, run: {import_command(data)}"
         )
     if found.path is not None and found.path.is_dir():
-        cause = "it has no Parquet files, no export, and no shards or backups of InfluxDB"
+        cause = "it contains no Parquet files, no export, and no InfluxDB shards or backups"
     elif b"\0" in found.head or not found.head.strip():
         cause = "it is empty, or is a binary file other than Parquet"
     else:
-        cause = "it is neither line protocol nor a table with a column of times; for a table, use -delimiter or -header"
+        cause = "it is neither line protocol nor a table with a time column; for a table, use -delimiter or -header"
     raise SourceError(f"{location} cannot be imported: {cause}. dsdb import -help lists the supported sources.")
 
 

@@ -108,7 +108,7 @@ class LineFile:
         if self._others and not self._found and not after:
             wanted = ".".join(filter(None, (self._options.database, self._options.retention_policy)))
             others = ", ".join(sorted(self._others))
-            yield Mistake(str(self._path), f"it has nothing of {wanted}, only of {others}")
+            yield Mistake(str(self._path), f"it contains no points for {wanted}, only for {others}")
 
     def _items(self, block: bytes, share: float) -> Iterator[Item]:
         """Yield the statements and points in a block of complete lines."""
@@ -180,8 +180,8 @@ class LineFile:
             start = next(line.start for line in each_line(body) if line.text and not line.text.startswith(b"#"))
             number = first_line + body[:start].count(b"\n")
             raise SourceError(
-                f"{self._path}:{number} is a point, and no database is known to write it to: give -database, "
-                'or add a line "# CONTEXT-DATABASE: <name>" before it.'
+                f"{self._path}:{number} is a point, but no target database is specified: use -database, or add a "
+                'line "# CONTEXT-DATABASE: <name>" before it.'
             )
         if options.selects and (
             (options.database and database != options.database)

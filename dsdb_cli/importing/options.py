@@ -64,6 +64,6 @@ def time_of(flag: str, text: str, now_ns: int) -> int:
         time_ns = MAX_TIME_NS + 1
     if not MIN_TIME_NS <= time_ns <= MAX_TIME_NS:
         raise UsageError(
-            f'invalid value "{text}" for flag -{flag}: it takes 2026-01-31, 2026-01-31T12:00:00Z, or 30d: 30 days ago'
+            f'invalid value "{text}" for flag -{flag}: expected 2026-01-31, 2026-01-31T12:00:00Z, or 30d (30 days ago)'
         )
     return time_ns

@@ -123,8 +123,8 @@ def define_queries_and_users(databases: Iterable[Database], users: Iterable[User
                 yield Definition(f"GRANT {privilege} ON {quote_identifier(name)} TO {names[-1]}")
     if names:
         yield Note(
-            f"Not copied: passwords. Set new passwords, as with SET PASSWORD FOR {names[0]} = '…', "
-            f"for: {', '.join(names)}"
+            f"Not copied: passwords. Set new passwords (for example, SET PASSWORD FOR {names[0]} = '…') for: "
+            f"{', '.join(names)}"
         )
 
 

@@ -69,6 +69,10 @@ def _open_files(shard: ShardFiles, opened: ExitStack, report: Report) -> Iterato
         try:
             yield OpenFile(str(path), opened.enter_context(path.open("rb")))
         except FileNotFoundError:
-            report(str(path), 0, "it is gone. Stop InfluxDB while its files are read, or import from its address")
+            report(
+                str(path),
+                0,
+                "the file no longer exists. Stop InfluxDB while its files are read, or import from its URL",
+            )
         except OSError as error:
             report(str(path), 0, f"it cannot be read: {error.strerror or error}")

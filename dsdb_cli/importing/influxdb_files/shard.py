@@ -167,7 +167,7 @@ class ShardReader:
         series, _, field = key.partition(FIELD_SEPARATOR)
         lost = f"{field.decode(errors='replace')} of {series.decode(errors='replace')}"
         span = f"from {_rfc3339(place.first_ns)} to {_rfc3339(place.last_ns)}"
-        self._report(self._layers[layer].name, place.offset, f"a block is damaged: {cause}. It had {lost} {span}")
+        self._report(self._layers[layer].name, place.offset, f"a block is corrupt: {cause}. It contained {lost} {span}")
 
     # --- decoding
 

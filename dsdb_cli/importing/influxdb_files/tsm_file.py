@@ -79,11 +79,11 @@ class TsmFile:
         self._number = file.fileno()
         size = os.fstat(self._number).st_size
         if size < len(_HEADER) + _FOOTER_BYTES or self._read(0, len(_HEADER)) != _HEADER:
-            raise DamagedFile("it does not begin as a TSM file does", 0)
+            raise DamagedFile("it does not start with a TSM header", 0)
         self._index_end = size - _FOOTER_BYTES
         self._index_start = int.from_bytes(self._read(self._index_end, _FOOTER_BYTES))
         if not len(_HEADER) <= self._index_start < self._index_end:
-            raise DamagedFile("its end is missing, and with it the names of all series", size)
+            raise DamagedFile("it is truncated, and its series index is missing", size)
         self.size_bytes = self._index_start - len(_HEADER)
 
     def fields(self) -> Iterator[tuple[bytes, list[BlockPlace]]]:
@@ -110,7 +110,7 @@ class TsmFile:
                 start, size_bytes = start + place, PIECE_BYTES if place else max(PIECE_BYTES, 2 * len(data))
                 piece = self._read(start, min(size_bytes, self._index_end - start))
                 if not place and len(piece) <= len(data):
-                    raise DamagedFile("its list of series is damaged", start) from None
+                    raise DamagedFile("its series index is corrupt", start) from None
                 data, place = piece, 0
             else:
                 yield key, kind, entries
@@ -119,7 +119,7 @@ class TsmFile:
     def block(self, place: BlockPlace) -> Block:
         """Read a block and verify its checksum. Raise DamagedFile if it is corrupt."""
         if not len(_HEADER) <= place.offset <= self._index_start - place.size_bytes:
-            raise DamagedFile("it is not where the list of series says", place.offset)
+            raise DamagedFile("its offset in the series index is invalid", place.offset)
         data = self._read(place.offset, place.size_bytes)
         content = memoryview(data)[_CHECKSUM_BYTES:]
         if len(data) != place.size_bytes or zlib.crc32(content) != int.from_bytes(data[:_CHECKSUM_BYTES]):

@@ -46,7 +46,7 @@ def decode_floats(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArray
     except IndexError:
         places[0] = ends[0] + 1
     if (places > ends).any():
-        raise DamagedBlock("its values end too early")
+        raise DamagedBlock("its values are truncated")
     return found.view(np.float64)
 
 
@@ -102,7 +102,7 @@ def decode_booleans(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> NDArr
     for block, count in zip(blocks, counts.tolist(), strict=True):
         claimed, start = read_varint(block, 1)
         if claimed != count or (len(block) - start) * 8 < count:
-            raise DamagedBlock("it has more times than values, or fewer")
+            raise DamagedBlock("its timestamp count differs from its value count")
         found.append(np.unpackbits(np.frombuffer(block, np.uint8, offset=start), count=count))
     return np.concatenate(found).view(np.bool_)
 
@@ -119,7 +119,7 @@ def decode_strings(blocks: Sequence[bytes], counts: NDArray[np.int64]) -> Any:
             texts.append(data[place : place + length])
             place += length
         if place != len(data):
-            raise DamagedBlock("its strings have other lengths than it says")
+            raise DamagedBlock("its string lengths do not match its size")
     return pa.array(texts, pa.binary())
 
 
@@ -127,13 +127,13 @@ def unpack_snappy(data: bytes) -> bytes:
     """Decompress a Snappy block, which starts with its uncompressed length. Raises DamagedBlock."""
     size, _ = read_varint(data, 0)
     if size > len(data) * _MOST_SNAPPY_SAVES:
-        raise DamagedBlock(f"{len(data)} bytes cannot hold {size}")
+        raise DamagedBlock(f"{len(data)} compressed bytes cannot expand to {size} bytes")
     try:
         return bytes(_SNAPPY.decompress(data, size, asbytes=True))
     except (OSError, ValueError) as error:
-        raise DamagedBlock("it cannot be unpacked") from error
+        raise DamagedBlock("it cannot be decompressed") from error
 
 
 def _check_encoding(blocks: Sequence[bytes]) -> None:
     if any(not block or block[0] >> 4 != _ONLY_ENCODING for block in blocks):
-        raise DamagedBlock("its values are stored in an unknown way")
+        raise DamagedBlock("its value encoding is unknown")

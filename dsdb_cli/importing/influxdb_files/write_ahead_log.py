@@ -168,7 +168,7 @@ class WriteAheadLog:
                 start = offset + _ENTRY_HEADER.size
                 kind, length = _ENTRY_HEADER.unpack(header) if len(header) == _ENTRY_HEADER.size else (0, 0)
                 if kind not in (_WRITE, _DELETE, _DELETE_RANGE) or start + length > size:
-                    report(name, offset, "the log ends within an entry")
+                    report(name, offset, "the log ends in the middle of an entry")
                     break
                 yield _Entry(number, kind, name, offset, lambda: os.pread(descriptor, length, start))  # noqa: B023
                 number += 1
@@ -210,9 +210,9 @@ def _written(data: bytes) -> Iterator[tuple[bytes, BlockType, list[bytes]]]:
                 stops = [*range(start + width, place + 1, width)]
             yield key, kind, [data[a:b] for a, b in zip([start, *stops], stops, strict=False)]
     except (struct.error, KeyError) as error:
-        raise DamagedBlock("the entry has no values where it should") from error
+        raise DamagedBlock("the entry has malformed values") from error
     if place != len(data):
-        raise DamagedBlock("the entry has fewer values than it says")
+        raise DamagedBlock("the entry has fewer values than it declares")
 
 
 def _deleted(kind: int, data: bytes) -> tuple[list[bytes], int, int]:
@@ -227,7 +227,7 @@ def _deleted(kind: int, data: bytes) -> tuple[list[bytes], int, int]:
             place = start + _NUMBER.unpack_from(data, place)[0]
             keys.append(data[start:place])
     except struct.error as error:
-        raise DamagedBlock("the entry has no key where it should") from error
+        raise DamagedBlock("the entry has a malformed key") from error
     return keys, first_ns, last_ns
 
 

@@ -131,5 +131,7 @@ class Server:
 
 def _advice(error: str) -> str:
     if "authoriz" in error or "authentic" in error:
-        return "Give an administrator of that server in DSDB_SOURCE_USERNAME and DSDB_SOURCE_PASSWORD."
+        return (
+            "Set DSDB_SOURCE_USERNAME and DSDB_SOURCE_PASSWORD to the credentials of an administrator of that server."
+        )
     return "Its log may have details."

@@ -44,7 +44,7 @@ def decode(document: bytes, on_recoded: Callable[[str], None] = lambda _: None) 
     try:
         value = _value(document, 0, recoded)[0]
     except (struct.error, IndexError) as error:
-        raise ValueError("the document is cut") from error
+        raise ValueError("the document is truncated") from error
     for text in recoded:
         on_recoded(text)
     return value
@@ -69,7 +69,7 @@ def _value(document: bytes, at: int, recoded: list[str]) -> tuple[Any, int]:
         size = struct.unpack_from(form, document, at)[0]
         at += struct.calcsize(form)
     else:
-        raise ValueError(f"type {first:#x} is no part of an answer")
+        raise ValueError(f"unexpected type {first:#x} in the response")
     if kind == "text":
         text = text_of(document[at : at + size])
         if isinstance(text, Recoded):

@@ -103,7 +103,9 @@ def connect_source(location: str, options: SourceOptions) -> RunningServer:
     try:
         host, port = split_address(address)
     except ValueError as error:
-        raise SourceError(f"{address} is no address of a server: the port is a number from 1 to 65535.") from error
+        raise SourceError(
+            f"{address} is not a valid server address: the port must be a number from 1 to 65535."
+        ) from error
     credentials = Credentials(username, password) if at else options.credentials
     client, _ = connect(host, port, use_ssl=scheme == "https", unsafe_ssl=options.unsafe_ssl, credentials=credentials)
     client.close()

@@ -113,7 +113,7 @@ class AnnotatedCsv:
             return begun
         missing = [name for name in _NEEDED if name not in row]
         if missing or len(table.types) != len(row):
-            lack = f"no column {missing[0]}" if missing else "no line #datatype"
+            lack = f"no column {missing[0]}" if missing else "no #datatype line"
             raise SourceError(f"{self._path}:{line}: the table has {lack}: export it unpivoted and with annotations.")
         return _Table(table.types, table.groups, row)
 
@@ -127,7 +127,9 @@ class AnnotatedCsv:
         for line, row in rows:
             if len(row) != len(table.names):
                 yield Mistake(
-                    f"{self._path}:{line}", f"the row has {len(row)} cells, and the table {len(table.names)}", 1
+                    f"{self._path}:{line}",
+                    f"the row has {len(row)} cells, but the table has {len(table.names)} columns",
+                    1,
                 )
                 continue
             try:
