@@ -1,23 +1,24 @@
-"""Storage engine: the points of one node, in shards.
+"""Storage engine: stores the points of one node in shards.
 
-``Store`` is the entry point. A write goes to the write-ahead log (``wal``) and then to the head of its shard, a table
-of recent rows in memory (``measurement``). A thread flushes heads to ``segment`` files, another merges these
-(``background``, ``compaction``). A query reads the shards it needs as one (``ShardSet``), and in each head and segments
-as one (``scan``, ``blocks``).
+``Store`` is the entry point. A write goes to the WAL (``wal``) and then to the head of its shard, an in-memory table of
+recent rows (``measurement``). One thread flushes heads to ``segment`` files and another compacts the files
+(``background``, ``compaction``). A query reads its shards through a ``ShardSet``, which merges their heads and segments
+(``scan``, ``blocks``).
 
-On disk a shard is a directory of Parquet files for each measurement; small measurements share files. Most of what
-people store are thousands of measurements with few rows in many shards. So a series has one number in all shards of a
-policy (``catalog``), a scan sorts the rows of all shards at once, and whole small measurements stay in memory
-(``measurement_cache``): what has few rows costs little. Every row has the version that the coordinator gave its write.
-So the newest value wins in whatever order writes arrive, and replicas can compare and exchange rows (``digest``). A
-deletion is a tombstone with a version: it hides older rows from scans at once, whenever they arrive, and flushes and
-merges leave them out.
+On disk, a shard is a directory with Parquet files for each measurement; small measurements share files. A typical
+workload has thousands of small measurements spread over many shards. To make those cheap, a series has the same ID in
+all shards of a retention policy (``catalog``), a scan sorts the rows of all shards together, and small measurements are
+cached whole (``measurement_cache``).
 
-SHOW reads the ``live_catalog``, which lists the fields and series that currently have points.
+Every row carries the version that the coordinator assigned to its write. The newest value therefore wins regardless of
+arrival order, and replicas can compare and exchange rows (``digest``). A delete is stored as a versioned tombstone,
+which immediately hides older rows from scans, even rows that arrive later. Flushes and compactions drop hidden rows.
 
-A catalog only grows. To release series, shards move to a new catalog (``index_release``, ``shard.generations``).
+SHOW statements read the ``live_catalog``, which lists the fields and series that currently have points. A series
+catalog only grows, so shards release series by moving to a new catalog (``index_release``, ``shard.generations``).
 
-A damaged file stops no start: it is moved to ``corrupt/`` beside it and named in ``/health``, and the rest is served.
+A corrupt file does not prevent startup: it is quarantined in an adjacent ``corrupt/`` directory and reported by
+``/health``, and the remaining data is served.
 """
 
 from dsdbd.storage.live_catalog.reader import CatalogReader

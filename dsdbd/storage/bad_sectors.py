@@ -1,6 +1,6 @@
-"""Reads files on a failing disk: pages that it cannot read are replaced by a filler.
+"""Reading files from a failing disk, with filler bytes in place of unreadable pages.
 
-Files are read and never mapped: when a mapped page cannot be read, the kernel ends the process without an error.
+Files are read rather than memory-mapped, because the kernel kills a process that touches an unreadable mapped page.
 """
 
 from __future__ import annotations
@@ -13,27 +13,29 @@ from typing import NamedTuple
 _PAGE_BYTES = 4096
 _CHUNK_BYTES = 1 << 20
 _MAX_TRIES = 64
-"""Number of pages that are tried one by one after a failure, because a disk may take seconds for each; behind them
-whole chunks are skipped."""
+"""Maximum number of failed single-page reads per file.
+
+Each can take seconds, so beyond this limit whole chunks are skipped.
+"""
 _ERRNOS = frozenset({errno.EIO, errno.EUCLEAN, errno.EBADMSG})
 _FILLER = b"\xff"
-"""Replaces unreadable bytes; it is no record, and not the zeros that a crash leaves."""
+"""Substitute for unreadable bytes. It cannot be mistaken for a valid record or for the zeros left by a crash."""
 
 
 def is_unreadable(error: OSError) -> bool:
-    """Whether the disk, or a checksum of its file system, failed; another attempt will not help."""
+    """Return True if ``error`` is a disk or file system checksum failure that a retry will not fix."""
     return error.errno in _ERRNOS
 
 
 class Content(NamedTuple):
-    """Bytes of a file, and the offsets at which unreadable bytes begin."""
+    """The contents of a file and the start offsets of its unreadable regions."""
 
     data: bytes
     unreadable_at: tuple[int, ...]
 
 
 def read_around_bad_sectors(path: Path) -> Content:
-    """Read a file, with a filler for unreadable pages. Raises OSError when it cannot be opened."""
+    """Read a file, replacing unreadable pages with filler bytes. Raises OSError if it cannot be opened."""
     parts: list[bytes] = []
     bad: list[int] = []
     tries = 0

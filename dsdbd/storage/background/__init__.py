@@ -1,5 +1,5 @@
-"""Threads of a store: ``flusher`` writes heads to segments, ``compactor`` merges segments, ``warmup`` prepares a start.
+"""Background tasks of a store: flushing, compaction, cache warmup and tombstone garbage collection.
 
-``tombstone_gc`` is called by the flusher. A tombstone is kept until no segment, no log file and no other node can bring
-a row that it hides.
+``tombstone_gc`` runs in the flusher thread. A tombstone is kept until no segment, WAL file or peer can supply a row
+that the tombstone hides.
 """

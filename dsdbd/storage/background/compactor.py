@@ -1,4 +1,4 @@
-"""Compactor: merges segments in the background, one shard at a time and within a rate."""
+"""Rate-limited background compaction of segments, one shard at a time."""
 
 from __future__ import annotations
 
@@ -12,19 +12,22 @@ from dsdbd.storage.settings import StoreSettings
 from dsdbd.storage.shard.shard import Shard
 
 _COPIES = 4
-"""A compaction holds about this many copies of one row group of each input."""
+"""A compaction keeps about this many copies of one row group per input segment in memory."""
 _RETRY_S = 3.0
-"""Pause after a failed merge."""
+"""Delay before a failed compaction is retried."""
 _IDLE_ROUND_S = 60.0
-"""How often shards without new writes are merged fully, and deleted rows are taken out of segments."""
+"""Interval at which idle shards are fully compacted and deleted rows are purged from segments."""
 
 
 class Compactor:
-    """Merges segments in a thread of the store; every method may be called from any thread.
+    """Compacts segments in a background thread. All methods are thread-safe.
 
-    ``counts``: merges done and decoded bytes written since the start. ``failures``: by shard id why its segments could
-    not be merged; the shard stays as it was, and the merge is tried again. ``is_short``: whether a disk has no room for
-    more points: then deleted rows are taken out of segments without delay.
+    Args:
+        is_short: Returns True if disk space is low, in which case deleted rows are purged without delay.
+
+    Attributes:
+        counts: The number of compactions and of uncompressed bytes written since startup.
+        failures: The last compaction error by shard ID. A failed compaction leaves the shard unchanged and is retried.
     """
 
     def __init__(
@@ -43,19 +46,19 @@ class Compactor:
         """The estimated memory of the running compaction."""
 
     def stop(self) -> None:
-        """End ``run`` soon; an unfinished merge leaves no file."""
+        """Ask ``run`` to return. An interrupted compaction leaves no file behind."""
         self._closing.set()
         with self._work:
             self._work.notify_all()
 
     def wake(self, shard: Shard) -> None:
-        """Merge the segments of a shard soon, because it has a new one."""
+        """Schedule compaction of a shard that has a new segment."""
         with self._work:
             self._due[shard.shard_id] = shard
             self._work.notify_all()
 
     def remove(self, shard_id: int) -> None:
-        """Forget a shard that was removed."""
+        """Discard the pending compaction and the recorded error of a removed shard."""
         with self._work:
             self._due.pop(shard_id, None)
             self.failures.pop(shard_id, None)
@@ -67,7 +70,7 @@ class Compactor:
             return self._due.pop(next(iter(self._due))) if self._due else None
 
     def run(self) -> None:
-        """Merge until ``stop``."""
+        """Run the compaction loop until ``stop`` is called."""
         idle_round_s = time.monotonic() + _IDLE_ROUND_S
         while not self._closing.is_set():
             # No variable refers to a shard during the wait: it would keep the series of a removed shard in memory.
@@ -105,7 +108,7 @@ class Compactor:
             self.counts["merges"] += work(Throttle(self._rest, self._closing.is_set))
         except CompactionStopped:
             return
-        except Exception as error:  # whatever it is, other shards must still be merged
+        except Exception as error:  # one failing shard must not stop compaction of the other shards
             self.failures[shard.shard_id] = f"files of shard {shard.shard_id} cannot be merged: {error}"
             if not self._closing.wait(_RETRY_S) and not shard.dropped:
                 self.wake(shard)
@@ -115,7 +118,7 @@ class Compactor:
         self.failures.pop(shard.shard_id, None)
 
     def _rest(self, size_bytes: int) -> None:
-        """Keep the rate: wait as long as the work since the last call was too quick."""
+        """Record ``size_bytes`` of compacted data and sleep as long as the rate limit requires."""
         self.counts["merged_bytes"] += size_bytes
         self.working_bytes = _COPIES * min(size_bytes * self._settings.merge_files, self._settings.merge_memory_bytes)
         spent_s = time.monotonic() - self._last_s

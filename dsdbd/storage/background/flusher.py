@@ -1,4 +1,4 @@
-"""Flusher: writes heads to segments when they are too big or too old."""
+"""Background flushing of heads (in-memory rows) that exceed their size or age limit."""
 
 from __future__ import annotations
 
@@ -19,26 +19,31 @@ from dsdbd.system import durable_files
 from dsdbd.system.free_space import space_of
 
 _ROUND_S = 1.0
-"""Pause between two rounds, unless heads grow too big before."""
+"""Interval between flush rounds. A round starts earlier if the heads exceed their size limit."""
 _MEASURE_S = 0.01
-"""Age at which the size of all heads is added up again; with thousands of shards that takes a part of a millisecond."""
+"""Maximum age of the cached total head size. Recomputing it takes under a millisecond for thousands of shards."""
 _SAMPLE = 50
-"""Measurements after which the time for the others can be estimated."""
+"""Number of measurements that must be flushed before the remaining flush time is estimated."""
 _MORE_BYTES = 1 << 20
-"""Rows that did not fit on the disk are tried again when so much more is free."""
+"""A flush that failed on a full disk is retried once free space has grown by this many bytes."""
 _RETRY_S = 2.0
-"""Pause after a round in which a flush failed."""
+"""Delay before the next round after a flush has failed."""
 _SHORT_AGE_S = 10.0
-"""Age at which rows are flushed where a disk is short: they are smaller in segments, and log files can go."""
+"""Age at which rows are flushed when disk space is low. Segments are smaller than the WAL files that they replace."""
 _MAX_PAUSES, _MAX_AGE_S = 10, 3600.0
-"""Rows are flushed though more are written when so many times the pause that the setting asks for have passed, at most
-so many seconds: a start after a crash replays the log from there on, and other programs read the files."""
+"""A shard that is written continuously is flushed after this multiple of ``flush_age_s``, capped at this many seconds.
+
+This bounds WAL replay after a crash and keeps the files current for external readers.
+"""
 _SMALL_BYTES = 4 << 20
-"""Shards with less in memory are flushed several at once."""
+"""Shards whose head is at most this size are flushed concurrently."""
 STOP_THREADS, _BACKGROUND_THREADS = 8, 2
-"""So many shards are flushed at once. While there are requests, more would take the interpreter lock from them."""
+"""Number of concurrent flushes at shutdown and in the background.
+
+More background threads would compete with requests for the GIL.
+"""
 _EARLY_DIVISOR = 8
-"""When memory is short, heads shrink to this part of their limit. Flushing less would only create tiny files."""
+"""Under memory pressure, the head size limit is divided by this number. Flushing less would only create tiny files."""
 _QUIET_S = 5.0
 _QUIET_BYTES = 16 << 20
 """So many bytes in shards without a write for ``_QUIET_S`` are flushed: the import is over, and a stop may follow."""
@@ -47,9 +52,10 @@ _QUIET_BYTES = 16 << 20
 def shards_to_flush(
     shards: Sequence[Shard], settings: StoreSettings, now_s: float, *, is_short: bool = False
 ) -> list[Shard]:
-    """Shards whose head is too big, too old or not written any more; when all together are too big, the biggest too.
+    """Return the shards whose head is too large, too old or idle.
 
-    ``is_short``: a disk has no room for more points.
+    If the heads exceed the total size limit, the largest heads are included too. ``is_short`` indicates that disk space
+    is low, which lowers the age limit.
     """
     heads = [(shard.head_bytes, shard.memory_times_s() or (now_s, now_s), shard) for shard in shards]
     total = sum(size for size, _, _ in heads)
@@ -66,9 +72,10 @@ def shards_to_flush(
 
 
 class FlushDeadline:
-    """Stops the flush of a shard that cannot end by ``deadline_s``; called with the number of measurements left.
+    """Callback that aborts a shard flush if the flush cannot finish by ``deadline_s``.
 
-    The shard's log is replayed then in any case, so that flushing some measurements would only delay the stop.
+    After an incomplete flush, the shard's WAL must be replayed anyway, so flushing more measurements would only delay
+    shutdown.
     """
 
     def __init__(self, deadline_s: float, now_s: Callable[[], float] = time.monotonic) -> None:
@@ -76,7 +83,7 @@ class FlushDeadline:
         self._begun: tuple[int, float] | None = None
 
     def __call__(self, left: int) -> bool:
-        """Whether to stop."""
+        """Return True if flushing the ``left`` remaining measurements would miss the deadline."""
         now_s = self._now_s()
         if self._begun is None:
             self._begun = left, now_s
@@ -86,12 +93,16 @@ class FlushDeadline:
 
 
 class Flusher:
-    """Flushes heads in a thread of the store; every method may be called from any thread.
+    """Flushes heads (in-memory rows) to segments in a background thread. All methods are thread-safe.
 
-    ``head_bytes``: memory of all heads when it was last added up. ``counts``: flushes since the start. ``failures``: by
-    shard id why its rows could not be flushed; they stay in memory and in the log, and are tried again soon.
-    ``after_round`` is called in the thread with the number of shards that were due. ``is_short``: whether a disk has no
-    room for more points.
+    Args:
+        after_round: Called in the flusher thread after each round, with the number of shards that were due.
+        is_short: Returns True if disk space is low.
+
+    Attributes:
+        head_bytes: The total size of all heads when last measured.
+        counts: The number of flushes since startup.
+        failures: The last flush error by shard ID. The rows remain in memory and in the WAL, and the flush is retried.
     """
 
     def __init__(
@@ -115,23 +126,23 @@ class Flusher:
         self._after_round = after_round
         self._is_short = is_short
         self._free_when_full: dict[int, int] = {}
-        """By shard id the free space with which its rows did not fit."""
+        """Free disk space, by shard ID, at the time a flush of the shard failed on a full disk."""
         self._measured_s = 0.0
         self._due = threading.Event()
         self._counting = threading.Lock()
         self._closing = False
 
     def stop(self) -> None:
-        """End ``run`` soon; the measurement that is being written is finished."""
+        """Ask ``run`` to return after it has flushed the current measurement."""
         self._closing = True
         self._due.set()
 
     def wake(self) -> None:
-        """Begin a round now."""
+        """Start a flush round immediately."""
         self._due.set()
 
     def flush_early(self) -> None:
-        """Flush the largest heads now, because memory is short."""
+        """Schedule an immediate flush of the largest heads to relieve memory pressure."""
         if self.head_bytes > self._settings.head_total_bytes // _EARLY_DIVISOR:
             self._is_memory_short = True
             self._due.set()
@@ -142,12 +153,12 @@ class Flusher:
         return 2 * sum(list(self._flushing_bytes.values()))
 
     def remove(self, shard_id: int) -> None:
-        """Forget the failures of a shard that was removed."""
+        """Clear the recorded flush failures of a shard."""
         self.failures.pop(shard_id, None)
         self._free_when_full.pop(shard_id, None)
 
     def measure(self) -> None:
-        """Add up the memory of all heads, and begin a round when it is too much."""
+        """Recompute the total size of all heads, and start a flush round if a size limit is exceeded."""
         sizes = [shard.head_bytes for shard in self._shards()]
         self.head_bytes = total = sum(sizes)
         self.largest_head_bytes = max(sizes, default=0)
@@ -156,12 +167,12 @@ class Flusher:
             self._due.set()
 
     def measure_if_old(self) -> None:
-        """``measure``, unless that was done just now."""
+        """Recompute the total size of all heads if the cached total is stale."""
         if time.monotonic() - self._measured_s > _MEASURE_S:
             self.measure()
 
     def run(self) -> None:
-        """Flush what is due, until ``stop``."""
+        """Run the flush loop until ``stop`` is called."""
         pause_s = _ROUND_S
         while not self._closing:
             self._due.wait(pause_s)
@@ -173,7 +184,7 @@ class Flusher:
                 self._is_memory_short = False
                 settings = replace(settings, head_total_bytes=settings.head_total_bytes // _EARLY_DIVISOR)
             due = shards_to_flush(shards, settings, time.monotonic(), is_short=self._is_short())
-            # What failed because a disk was short stays due when it has space again.
+            # Retry failed flushes even if the shard is no longer due because disk space has recovered.
             due += [shard for shard in shards if shard.shard_id in self.failures and shard not in due]
             succeeded = self.flush_all(due, lambda: lambda _: self._closing, _BACKGROUND_THREADS)
             self.measure()
@@ -181,7 +192,7 @@ class Flusher:
             self._after_round(len(succeeded))
 
     def flush(self, shard: Shard, is_stopped: Callable[[int], bool] = lambda _: False) -> None:
-        """Write the rows in memory of one shard to segments, until ``is_stopped``. Raises OSError."""
+        """Flush a shard's in-memory rows to segments, aborting if ``is_stopped`` returns True. Raises OSError."""
         self._flushing_bytes[shard.shard_id] = shard.head_bytes
         try:
             written = shard.flush(is_stopped)
@@ -193,29 +204,29 @@ class Flusher:
     def flush_all(
         self, shards: Sequence[Shard], make_stop: Callable[[], Callable[[int], bool]], threads: int
     ) -> list[bool]:
-        """``try_flush`` for several shards; ``make_stop`` gives each its ``is_stopped``.
+        """Flush several shards and return a success flag for each flush.
 
-        Most of the time of a shard with few rows is waiting for the disk, which takes syncs of many shards at once.
-        Shards with many rows are flushed one by one, for the sake of memory.
+        ``make_stop`` creates the cancellation callback for each shard. Small shards are flushed concurrently, because
+        they mostly wait for fsync. Large shards are flushed one at a time to limit memory use.
         """
         small = [shard for shard in shards if shard.head_bytes <= _SMALL_BYTES]
         succeeded = [self.try_flush(shard, make_stop()) for shard in shards if shard.head_bytes > _SMALL_BYTES]
         for directory in {shard.directory.parent for shard in small if shard.head_bytes}:
-            # Else a shard could be done before another one has synced the directory above both.
-            with contextlib.suppress(OSError):  # each shard tries again and notes the failure
+            # Create the parent first, or one flush could finish before another has synced their common directory.
+            with contextlib.suppress(OSError):  # each flush retries this and records the failure
                 durable_files.make_dirs(directory)
         with ThreadPoolExecutor(threads, "dsdb-flush") as pool:
             return succeeded + list(pool.map(lambda shard: self.try_flush(shard, make_stop()), small))
 
     def try_flush(self, shard: Shard, is_stopped: Callable[[int], bool]) -> bool:
-        """``flush`` that notes a failure instead of raising it; returns whether it succeeded."""
+        """Flush a shard and return True on success. An error is recorded in ``failures`` instead of being raised."""
         try:
             full_at = self._free_when_full.get(shard.shard_id)
             if full_at is not None and self._is_short() and space_of(self._data_dir).free <= full_at + _MORE_BYTES:
                 return False
             self.flush(shard, is_stopped)
             self._compactor.wake(shard)
-        except Exception as error:  # whatever it is, other shards must still be flushed
+        except Exception as error:  # one failing shard must not stop the other shards from being flushed
             is_full = isinstance(error, OSError) and is_disk_full(error)
             if is_full:
                 self._free_when_full[shard.shard_id] = space_of(self._data_dir).free

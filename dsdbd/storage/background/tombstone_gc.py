@@ -1,4 +1,4 @@
-"""Drops tombstones that no row can meet any more, from the log or from another node."""
+"""Garbage collection of tombstones whose deleted rows can no longer arrive from the WAL or from a peer."""
 
 from __future__ import annotations
 
@@ -14,9 +14,10 @@ _ROUND_S = 60.0
 
 
 class ArrivalHorizon:
-    """Finds the version below which no batch can arrive any more, from the ages of the log files. Pure.
+    """Tracks the version below which no write batch can still arrive, based on the ages of the WAL files.
 
-    Times and versions are nanoseconds of Unix time: a version is the time at which its write began, or little more.
+    Times and versions are Unix nanoseconds: a version is approximately the time at which its write started. This class
+    performs no I/O.
     """
 
     def __init__(self) -> None:
@@ -24,10 +25,10 @@ class ArrivalHorizon:
         self._updated_ns = 0
 
     def update(self, log_files: Collection[int], now_ns: int, late_ns: int = LATE_BATCH_NS) -> int:
-        """The horizon, given the numbers of the log files that exist now.
+        """Return the version below which no batch can arrive, given the numbers of the current WAL files.
 
-        A batch arrives at most ``late_ns`` after its version, and a restart replays the log files. The age of files
-        that were there at the first call is unknown: while one of them is left the horizon is before all versions.
+        A batch arrives at most ``late_ns`` after its version, and a restart replays the WAL. Files that existed at the
+        first call have an unknown age, so while any of them remains, the result is lower than every version.
         """
         self._begun_ns = {number: self._begun_ns.get(number, self._updated_ns) for number in log_files}
         self._updated_ns = now_ns
@@ -35,10 +36,10 @@ class ArrivalHorizon:
 
 
 class TombstoneCollector:
-    """Drops tombstones of all shards once a minute; for one thread.
+    """Removes expired tombstones from all shards once a minute. Not thread-safe.
 
-    ``late_ns`` says how long after its version a batch may arrive. ``settled``: by shard id the version up to which no
-    owner is missing a write; None where there is no other owner.
+    ``late_ns`` returns how long after its version a batch may still arrive. ``settled`` maps a shard ID to the version
+    up to which no replica is missing a write; it is None if there are no other replicas.
     """
 
     def __init__(
@@ -56,7 +57,10 @@ class TombstoneCollector:
         self._last_round_s = float("-inf")
 
     def run_if_due(self) -> None:
-        """Drop what can be dropped, if the last round is a minute ago. Raises the last OSError after all shards."""
+        """Remove expired tombstones if a minute has passed since the last round.
+
+        If any shard fails, the last OSError is raised after all shards have been processed.
+        """
         if time.monotonic() - self._last_round_s < _ROUND_S:
             return
         self._last_round_s = time.monotonic()

@@ -1,4 +1,4 @@
-"""Warmup: after a start, prepares shards in the background so that the first query need not wait."""
+"""Background warmup of shards after startup, which reduces the latency of the first queries."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ from dsdbd.storage.shard.state import ShardState
 
 _MAX_SHARDS = 256
 _MAX_SERIES = 4_000_000
-"""Only so many shards and series are prepared; the indexes of older shards would take memory that no query needs."""
+"""Limits on the shards and series to warm up. Indexes of older shards would use memory but are rarely queried."""
 _MAX_REST_S = 1.0
 _MAX_DECODING_S = 10.0
-"""Time for decoding columns that may never be read."""
+"""Time budget for decoding columns speculatively during warmup."""
 
 
 class Warmup:
-    """Opens files, builds series indexes and decodes columns, the newest shards first.
+    """Opens files, builds series indexes and decodes columns after startup, newest shard first.
 
-    Every method may be called from any thread. ``is_done``: whether ``run`` ended without ``stop``.
+    All methods are thread-safe. ``is_done`` is True once ``run`` has finished without being stopped.
     """
 
     def __init__(
@@ -49,23 +49,24 @@ class Warmup:
         self.is_done = False
 
     def stop(self) -> None:
-        """End ``run`` soon."""
+        """Ask ``run`` to return as soon as possible."""
         self._closing.set()
 
     def save_column_list(self) -> None:
-        """Save the list of cached columns for the next start, unless the last list was not decoded yet."""
+        """Save the list of cached columns for the next startup, unless warmup has not finished."""
         if self.is_done:
             segments = [segment for shard in self._shards() for segment in shard.state.segments()]
             with contextlib.suppress(OSError):
                 save_column_list(self._data_dir, segments, self._cache)
 
     def run(self) -> None:
-        """Prepare the shards, or until ``stop``; a thread of the store.
+        """Warm up the shards in a background thread until done or until ``stop`` is called.
 
-        Building indexes takes at most half of the time. An unreadable shard is left to the query that needs it.
+        Index building uses at most half of the elapsed time. Unreadable shards are skipped; the query that needs such a
+        shard reports the error.
         """
         newest_first = sorted(self._shards(), key=lambda shard: -shard.shard_id)[:_MAX_SHARDS]
-        # Any question needs the files open, and most need no more.
+        # Open the files first: every query needs them, and most queries need nothing else.
         for shard in newest_first:
             if self._closing.is_set():
                 return
@@ -104,17 +105,14 @@ class Warmup:
 
 
 def number_all_series(state: ShardState, is_stopped: Callable[[], bool]) -> int:
-    """Build the series indexes, for which the first query would have to wait; returns the number of series.
-
-    Raises OSError.
-    """
+    """Build a shard's series indexes ahead of the first query and return the number of series. Raises OSError."""
     state.number_all_series(is_stopped)
     with state.lock:
         return sum(measurement.series.count for measurement in state.made.values())
 
 
 def cache_columns(state: ShardState, columns: CachedColumnList, is_stopped: Callable[[], bool]) -> None:
-    """Decode columns into the cache, those of them that this shard has. Raises OSError, CorruptData."""
+    """Decode the listed columns that belong to this shard into the cache. Raises OSError or CorruptData."""
     with state.lock:
         segments = [segment for segment in state.segments() if segment.path in columns]
         state.pin(segments)

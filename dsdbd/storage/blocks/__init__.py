@@ -1,5 +1,6 @@
-"""Sorted rows of one measurement, as memory and segments offer them to a scan; and tombstones, which hide rows.
+"""Blocks of sorted rows that scans read from memory and from segments, and the tombstones that hide rows.
 
-Rows of one series and time are merged: of each field the value of the highest version counts. The coordinator gives
-each write its version, which is stored with every row, so replicas agree whatever order writes arrive in.
+Rows with the same series and timestamp are merged: for each field, the value with the highest version wins. The
+coordinator assigns each write a version that is stored with every row, so replicas converge regardless of the order in
+which writes arrive.
 """

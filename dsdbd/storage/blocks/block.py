@@ -1,4 +1,4 @@
-"""Block: rows sorted by series and time, as memory and segments offer them to a scan."""
+"""The ``Block`` interface, through which scans read sorted rows from memory and from segments."""
 
 from __future__ import annotations
 
@@ -17,11 +17,16 @@ Decoded = tuple[int, Any, Bools | None]
 
 
 class Runs(msgspec.Struct, frozen=True):
-    """The r runs of a block. A run is all its rows of one series, sorted by (time, version). All int64[r].
+    """The series runs of a block. A run contains all rows of one series, sorted by (time, version).
 
-    ``series``: number of the series in the shard's index of the measurement, each at most once.
-    ``starts``: first row of each run, ascending from 0. ``lengths``: rows of each run, at least 1.
-    ``first_ns``, ``last_ns``: least and greatest time of each run.
+    Every attribute is an int64 array with one element per run.
+
+    Attributes:
+        series: The ID of the series in the measurement's index. IDs are distinct.
+        starts: The first row of the run, ascending from 0.
+        lengths: The number of rows in the run, at least 1.
+        first_ns: The minimum timestamp of the run.
+        last_ns: The maximum timestamp of the run.
     """
 
     series: Int64s
@@ -32,10 +37,10 @@ class Runs(msgspec.Struct, frozen=True):
 
 
 class Block(Protocol):
-    """Sorted, unchanging rows of one measurement, in memory or in a file.
+    """Sorted, immutable rows of one measurement, in memory or in a file.
 
-    Row ranges are given as two int64 arrays, ``starts`` and ``stops``, disjoint and ascending; results have the rows of
-    all ranges one after another. Reading a file raises CorruptData or OSError.
+    Row ranges are passed as two int64 arrays, ``starts`` and ``stops``, and must be disjoint and ascending. Results
+    concatenate the rows of all ranges. Reading from a file can raise CorruptData or OSError.
     """
 
     @property
@@ -44,19 +49,19 @@ class Block(Protocol):
 
     @property
     def fields(self) -> Mapping[str, FieldType]:
-        """Fields that some row may have, with their types."""
+        """The types of the fields that rows of this block may contain, by field key."""
 
     @property
     def nullable_fields(self) -> AbstractSet[str]:
-        """Fields that some row may lack; every row has a value of each other field."""
+        """The fields that may be null in some rows. All other fields have a value in every row."""
 
     @property
     def unique(self) -> bool:
-        """Whether no two rows have the same series and time."""
+        """Whether every row has a distinct combination of series and timestamp."""
 
     @property
     def portions(self) -> Int64s:
-        """First rows of the portions that are one array in memory, from 0: reading a range inside one makes no copy."""
+        """The first row of each contiguous in-memory array. Reading a range within one array is zero-copy."""
 
     @property
     def piece_rows(self) -> int:
@@ -67,32 +72,32 @@ class Block(Protocol):
         """Whether the rows can be read without decoding a file."""
 
     def runs(self) -> Runs:
-        """The runs; the series of a segment must have been numbered."""
+        """Return the block's series runs. A segment's series must already have been assigned IDs."""
 
     def prepare(self, starts: Int64s, stops: Int64s, fields: Sequence[str]) -> None:
-        """Read times and fields of these ranges at once. Not needed, but quicker than one by one."""
+        """Prefetch timestamps and fields for the row ranges. This is optional, but faster than separate reads."""
 
     def times(self, starts: Int64s, stops: Int64s) -> Int64s:
-        """Times in nanoseconds."""
+        """Return the timestamps of the row ranges, in nanoseconds."""
 
     def narrow(self, start: int, stop: int, min_ns: int, max_ns: int) -> tuple[int, int]:
-        """Cut the row range of one series to a range that includes its rows within inclusive times, without reading."""
+        """Narrow a series' row range using only metadata, keeping all rows within the inclusive time range."""
 
     def decoded(self, field: str | None, row: int) -> Decoded | None:
-        """Return the array of a field, or of the timestamps for None, that includes a row; None if it is not cached."""
+        """Return the cached array of ``field`` (timestamps if None) that contains ``row``, or None if not cached."""
 
     def decode(self, start: int, stop: int, fields: Sequence[str]) -> None:
         """Add the timestamps and fields of a row range to the cache. Raises DamagedBlock, OSError."""
 
     def versions(self, starts: Int64s, stops: Int64s) -> Int64s:
-        """Row versions."""
+        """Return the versions of the rows in the given ranges."""
 
     def column(self, field: str, starts: Int64s, stops: Int64s) -> Column:
-        """Values of a field of ``fields``."""
+        """Return the values of ``field``, which must be in ``fields``, for the row ranges."""
 
 
 class DamagedBlock(CorruptData):
-    """CorruptData that knows the block it was found in."""
+    """A CorruptData error that identifies the corrupt block."""
 
     def __init__(self, message: str, block: Block) -> None:
         super().__init__(message)

@@ -1,4 +1,4 @@
-"""FileColumns: which columns a file of many small measurements has, and where those of each field are."""
+"""Index of the columns in a segment file that is shared by many small measurements."""
 
 from __future__ import annotations
 
@@ -9,10 +9,13 @@ from dsdbd.storage.blocks.value_table import fields_of
 
 
 class FileColumns:
-    """Columns in the order of a file; files of neighbouring weeks mostly have the same, and share the object.
+    """The columns of a shared segment, in file order. Files with identical columns share one instance.
 
-    ``numbers``: as in ValueTable. ``fields``: ascending; ``starts``, ``stops``: for each of them the place of its first
-    column and the one behind its last.
+    Attributes:
+        numbers: The column IDs, encoded as in ``ValueTable``.
+        fields: The distinct field IDs, ascending.
+        starts: The position of each field's first column.
+        stops: The position after each field's last column.
     """
 
     __slots__ = ("fields", "numbers", "starts", "stops")

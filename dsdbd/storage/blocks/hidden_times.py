@@ -1,6 +1,7 @@
-"""HiddenTimes: up to which version rows are deleted, at each time. Pure.
+"""Step function that maps a timestamp to the version below which rows are deleted.
 
-To remove single values of a sensor takes thousands of deletions. A scan compares its rows with all of them at once.
+Deleting individual values can create thousands of tombstones. This structure lets a scan check its rows against all of
+them in one vectorised lookup.
 """
 
 from __future__ import annotations
@@ -12,18 +13,18 @@ import numpy as np
 from dsdbd.model.columns import Bools, Int64s
 
 NOTHING = -(1 << 63)
-"""The version below which no row has one."""
+"""Sentinel version that is lower than every row version, so it deletes nothing."""
 _MAX_NS = (1 << 63) - 1
 
 
 class HiddenTimes:
-    """From ``edges[i]`` on, up to the next edge, rows with versions below ``versions[i]`` are deleted.
+    """Deleted time ranges: from ``edges[i]`` up to the next edge, rows older than ``versions[i]`` are deleted.
 
-    The first edge is the least time there is.
+    The first edge is the minimum int64 timestamp.
     """
 
     def __init__(self, min_ns: Sequence[int], max_ns: Sequence[int], versions: Sequence[int]) -> None:
-        """Join ranges of times, both ends inclusive; where they overlap the greatest version counts."""
+        """Combine inclusive time ranges. Where ranges overlap, the highest version applies."""
         low, high, version = (np.array(numbers, dtype=np.int64) for numbers in (min_ns, max_ns, versions))
         behind = high[high < _MAX_NS] + 1
         self.edges: Int64s = np.unique(np.concatenate([np.array([NOTHING], dtype=np.int64), low, behind]))
@@ -36,12 +37,12 @@ class HiddenTimes:
         self._deleted_before = np.concatenate([[0], np.cumsum(self.versions > NOTHING)])
 
     def versions_at(self, times: Int64s) -> Int64s:
-        """The version below which a row of each time is deleted."""
+        """Return, for each timestamp, the version below which rows are deleted."""
         found: Int64s = self.versions[self.edges.searchsorted(times, side="right") - 1]
         return found
 
     def meets(self, first_ns: Int64s, last_ns: Int64s) -> Bools:
-        """Whether any time between each first and last one, both inclusive, is one of a deletion."""
+        """Return, for each inclusive time range, whether it overlaps a deleted range."""
         begin = self.edges.searchsorted(first_ns, side="right") - 1
         found: Bools = (
             self._deleted_before[self.edges.searchsorted(last_ns, side="right")] > self._deleted_before[begin]
@@ -49,6 +50,6 @@ class HiddenTimes:
         return found
 
     def least_version(self, min_ns: int, max_ns: int) -> int:
-        """The version below which all rows between two times, both inclusive, are deleted."""
+        """Return the version below which all rows in the inclusive time range are deleted."""
         first, last = self.edges.searchsorted(np.array([min_ns, max_ns], dtype=np.int64), side="right").tolist()
         return int(self.versions[first - 1 : last].min())

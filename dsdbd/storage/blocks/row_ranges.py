@@ -1,4 +1,4 @@
-"""Ranges of rows, given as arrays of ``starts`` and ``stops``: reads and cuts them. Pure, vectorised."""
+"""Vectorised operations on row ranges, which are represented as ``starts`` and ``stops`` arrays."""
 
 from __future__ import annotations
 
@@ -12,14 +12,16 @@ from dsdbd.model.columns import Column, Int64s
 from dsdbd.model.field_type import FieldType
 
 _SLICE_ROWS = 256
-"""Ranges of at least this mean length are copied slice by slice; shorter ones by an index of every row: a slice costs
-about a microsecond, an indexed row one to two nanoseconds."""
+"""Ranges with at least this mean length are copied as slices; shorter ranges use fancy indexing.
+
+A slice costs about a microsecond, and an indexed row one to two nanoseconds.
+"""
 _FEW_SEARCHES = 12
-"""Up to so many ranges are searched one by one, more all together."""
+"""Up to this many ranges are searched individually. More ranges use one vectorised binary search."""
 
 
 class _LastExpanded(threading.local):
-    """The last ranges that this thread expanded: the columns of a block are read for the same ranges in turn."""
+    """Per-thread cache of the last expanded row ranges, which are reused for each column of a block."""
 
     starts: Int64s | None = None
     stops: Int64s | None = None
@@ -28,7 +30,7 @@ class _LastExpanded(threading.local):
 
 _last = _LastExpanded()
 _KEEP_ROWS = 65_536
-"""Longer results are not kept, so that a thread keeps half a megabyte at most."""
+"""Longer expansions are not cached, which limits the cache to 512 KiB per thread."""
 
 
 def _expand_cached(starts: Int64s, stops: Int64s) -> Int64s:
@@ -41,7 +43,7 @@ def _expand_cached(starts: Int64s, stops: Int64s) -> Int64s:
 
 
 def expand(starts: Int64s, stops: Int64s) -> Int64s:
-    """int64: the number of every row of every range."""
+    """Return the indexes of all rows in the ranges as one int64 array."""
     if len(starts) == 1:
         return np.arange(starts[0], stops[0], dtype=np.int64)
     lengths = stops - starts
@@ -52,7 +54,7 @@ def expand(starts: Int64s, stops: Int64s) -> Int64s:
 
 
 def coalesce(starts: Int64s, stops: Int64s) -> tuple[Int64s, Int64s]:
-    """Join ranges that touch; they must be ascending and disjoint."""
+    """Merge adjacent row ranges. The ranges must be ascending and disjoint."""
     if len(starts) < 2:
         return starts, stops
     apart = starts[1:] != stops[:-1]
@@ -64,7 +66,7 @@ def coalesce(starts: Int64s, stops: Int64s) -> tuple[Int64s, Int64s]:
 
 
 def gather(values: Any, starts: Int64s, stops: Int64s) -> Any:
-    """The values of all ranges one after another; a view where there is one range."""
+    """Return the concatenated values of the row ranges. A single range is returned as a view."""
     if len(starts) == 1:
         return values[int(starts[0]) : int(stops[0])]
     if len(starts) and int((stops - starts).sum()) >= _SLICE_ROWS * len(starts):
@@ -73,7 +75,7 @@ def gather(values: Any, starts: Int64s, stops: Int64s) -> Any:
 
 
 def slice_column(column: Column, start: int, stop: int) -> Column:
-    """Rows of a column, a view."""
+    """Return a zero-copy slice of a column."""
     valid = None if column.valid is None else column.valid[start:stop]
     if column.type is not FieldType.STRING:
         return Column(column.type, column.values[start:stop], valid)
@@ -81,7 +83,7 @@ def slice_column(column: Column, start: int, stop: int) -> Column:
 
 
 def gather_column(column: Column, starts: Int64s, stops: Int64s) -> Column:
-    """The rows of all ranges of a column; a view where there is one range."""
+    """Return the rows of a column that fall in the given ranges. A single range is returned as a view."""
     if len(starts) == 1:
         return slice_column(column, int(starts[0]), int(stops[0]))
     valid = None if column.valid is None else gather(column.valid, starts, stops)
@@ -91,7 +93,10 @@ def gather_column(column: Column, starts: Int64s, stops: Int64s) -> Column:
 
 
 def first_at_least(times: Int64s, starts: Int64s, stops: Int64s, bounds: Int64s) -> Int64s:
-    """First row of every range with a time of at least its bound, its stop without any; times ascend in a range."""
+    """Return the first row of each range whose timestamp is at least the range's bound.
+
+    If a range has no such row, its stop is returned. Timestamps must be ascending within each range.
+    """
     if len(starts) <= _FEW_SEARCHES:
         found = [
             start + int(times[start:stop].searchsorted(bound))
@@ -102,7 +107,7 @@ def first_at_least(times: Int64s, starts: Int64s, stops: Int64s, bounds: Int64s)
     for _ in range(int((stops - starts).max()).bit_length()):
         open_ = low < high
         middle = (low + high) >> 1
-        # A finished range may point behind the last row; its comparison does not count.
+        # A finished range may point past the last row; its comparison is ignored.
         before = open_ & (times[np.minimum(middle, len(times) - 1)] < bounds)
         low = np.where(before, middle + 1, low)
         high = np.where(open_ & ~before, middle, high)

@@ -1,6 +1,6 @@
-"""Rows of one measurement in a shard, and the merge of rows of one series and time. Pure, vectorised.
+"""Columnar rows of one measurement, and vectorised merging of rows with the same series and timestamp.
 
-Of every (series, time, field) the value of the highest version counts; among equal versions that of the later row.
+For each (series, time, field), the value with the highest version wins. If versions are equal, the later row wins.
 """
 
 from __future__ import annotations
@@ -22,10 +22,13 @@ _FEW = 8
 
 
 class Rows(msgspec.Struct, frozen=True):
-    """Columns of n rows in arrival order unless said otherwise.
+    """A columnar batch of n rows, in arrival order unless documented otherwise.
 
-    ``series``: int64[n], series numbers of the shard's index of the measurement, or ranks derived from them.
-    ``time_ns``, ``version``: int64[n]. ``fields``: field key to a Column of n rows.
+    Attributes:
+        series: int64[n], series IDs from the measurement's index, or ranks derived from the IDs.
+        time_ns: int64[n], the timestamps.
+        version: int64[n], the write versions.
+        fields: A column of n values for each field key.
     """
 
     series: Int64s
@@ -37,19 +40,19 @@ class Rows(msgspec.Struct, frozen=True):
         return len(self.time_ns)
 
     def take(self, rows: Int64s) -> Rows:
-        """The given rows in the given order."""
+        """Return the rows at the given indexes, in that order."""
         fields = {key: column.take(rows) for key, column in self.fields.items()}
         return Rows(self.series[rows], self.time_ns[rows], self.version[rows], fields)
 
     def slice(self, start: int, stop: int) -> Rows:
-        """Neighbouring rows, as views."""
+        """Return a zero-copy slice of the rows."""
         if start == 0 and stop == len(self):
             return self
         fields = {key: slice_column(column, start, stop) for key, column in self.fields.items()}
         return Rows(self.series[start:stop], self.time_ns[start:stop], self.version[start:stop], fields)
 
     def since(self, version: int, coordinator: int = 0) -> Rows:
-        """Rows of that version and newer ones; of one ``coordinator`` only, unless it is 0."""
+        """Return the rows with at least ``version``, restricted to one ``coordinator`` if that is nonzero."""
         chosen: Bools = self.version >= version
         if coordinator:
             chosen &= self.version & (NODES - 1) == coordinator & (NODES - 1)
@@ -57,18 +60,18 @@ class Rows(msgspec.Struct, frozen=True):
 
 
 def series_starts(series: Int64s) -> Int64s:
-    """First row of each series in a sorted, not empty column of series."""
+    """Return the first row of each series in a sorted, non-empty array of series IDs."""
     return np.concatenate([np.zeros(1, dtype=np.int64), np.flatnonzero(series[1:] != series[:-1]) + 1])
 
 
 def column_bytes(column: Column) -> int:
-    """Memory of a column's values."""
+    """Return the size in bytes of a column's values and validity mask."""
     size: int = column.values.nbytes
     return size + (0 if column.valid is None else column.valid.nbytes)
 
 
 def concat_rows(parts: Sequence[Rows], types: Mapping[str, FieldType]) -> Rows:
-    """Rows one after another with the fields of ``types``; values of another type count as missing."""
+    """Concatenate row batches, keeping the fields in ``types``. Values of a different type become null."""
     columns = [(len(part), part.fields) for part in parts]
     fields = dict(concat_fields(columns, types))
     if len(parts) == 1:
@@ -84,10 +87,10 @@ def concat_rows(parts: Sequence[Rows], types: Mapping[str, FieldType]) -> Rows:
 def concat_fields(
     parts: Sequence[tuple[int, Mapping[str, Column]]], types: Mapping[str, FieldType]
 ) -> Iterator[tuple[str, Column]]:
-    """Each field of ``types`` in several parts (row count and columns), one part after another.
+    """Yield each field in ``types`` with its column concatenated across ``parts``.
 
-    Values are missing where a part has no such field, or one of another type. The cost follows the columns that are
-    there: thousands of rows may have a field each.
+    Each part is a row count and its columns. Values are null for parts that lack the field or store it with a different
+    type. The cost is proportional to the columns present, because thousands of rows may each have a different field.
     """
     found: dict[str, list[tuple[int, Column]]] = {key: [] for key in types}
     rows = 0
@@ -103,12 +106,12 @@ def concat_fields(
 
 
 def _concat_field(cells: list[tuple[int, Column]], field_type: FieldType, rows: int) -> Column:
-    """One column of so many rows; ``cells``: columns of the type and the row at which each begins, in order."""
+    """Build a column of ``rows`` values from ordered (start row, column) pairs, with nulls in the gaps."""
     columns = [column for _, column in cells]
     if columns and sum(map(len, columns)) == rows:
         plain = field_type is not FieldType.STRING and all(column.valid is None for column in columns)
         if plain and len(columns) == rows > _FEW and all(len(column.values) == 1 for column in columns):
-            # Concatenating many arrays of one value takes three times as long.
+            # np.concatenate is three times slower for many single-value arrays.
             return Column(field_type, np.array([column.values.item() for column in columns], columns[0].values.dtype))
         return concat_columns(columns)
     if field_type is FieldType.STRING:
@@ -122,7 +125,7 @@ def _concat_field(cells: list[tuple[int, Column]], field_type: FieldType, rows: 
 
 
 def _with_gaps(cells: list[tuple[int, Column]], rows: int) -> Iterator[Column]:
-    """The columns and, between them, ones of missing texts."""
+    """Yield the string columns, with all-null columns filling the gaps between them."""
     end = 0
     for start, column in cells:
         if start > end:
@@ -134,7 +137,7 @@ def _with_gaps(cells: list[tuple[int, Column]], rows: int) -> Iterator[Column]:
 
 
 def join_fields(parts: Iterable[Rows]) -> list[Rows]:
-    """Rows of fields that were written together as one; ``parts``: of one field each."""
+    """Combine single-field batches that have identical series, timestamps and versions into multi-field rows."""
     joined: dict[tuple[bytes, ...], tuple[Rows, dict[str, Column]]] = {}
     for part in parts:
         place = part.time_ns.tobytes(), part.series.tobytes(), part.version.tobytes()
@@ -143,7 +146,7 @@ def join_fields(parts: Iterable[Rows]) -> list[Rows]:
 
 
 def sort_rows(rows: Rows) -> Rows:
-    """Rows by (series, time, version); equal ones keep their order."""
+    """Return the rows stably sorted by (series, time, version)."""
     if _is_sorted(rows):
         return rows
     return rows.take(np.lexsort((rows.version, rows.time_ns, rows.series)))
@@ -161,12 +164,12 @@ def _is_sorted(rows: Rows) -> bool:
 
 
 def _starts(same_as_previous: Bools) -> Int64s:
-    """First row of every group, from "row i+1 belongs to the group of row i"."""
+    """Return the first row of each group, given a mask of whether row i+1 is in the same group as row i."""
     return np.concatenate([np.zeros(1, dtype=np.int64), np.flatnonzero(~same_as_previous) + 1])
 
 
 def _last_valid(valid: Bools | None, starts: Int64s, size: int) -> Int64s:
-    """For every group the last row that is valid; -1 where none is."""
+    """Return the last non-null row of each group, or -1 if the group has none."""
     if valid is None:
         return np.append(starts[1:], size).astype(np.int64) - 1
     numbered = np.where(valid, np.arange(size, dtype=np.int64), np.int64(-1))
@@ -174,7 +177,7 @@ def _last_valid(valid: Bools | None, starts: Int64s, size: int) -> Int64s:
 
 
 def _merge_groups(rows: Rows, starts: Int64s) -> Rows:
-    """One row for each group: of every field the last value; series, time and version of the group's last row."""
+    """Collapse each group into its last row, taking the last non-null value of each field."""
     size = len(rows)
     fields = {}
     for key, column in rows.fields.items():
@@ -187,7 +190,7 @@ def _merge_groups(rows: Rows, starts: Int64s) -> Rows:
 
 
 def merge_versions(rows: Rows) -> Rows:
-    """Merge sorted rows to one row for every series and time, as a query sees them."""
+    """Merge sorted rows into one row per series and timestamp, which is what a query returns."""
     if len(rows) < 2:
         return rows
     same = (rows.series[1:] == rows.series[:-1]) & (rows.time_ns[1:] == rows.time_ns[:-1])
@@ -195,14 +198,14 @@ def merge_versions(rows: Rows) -> Rows:
 
 
 def fold_for_storage(rows: Rows) -> Rows:
-    """Merge sorted rows to the fewest rows that stay right, whatever version may still arrive.
+    """Reduce sorted rows to the fewest rows that remain correct if writes arrive out of order.
 
-    Rows of one series, time and version are merged. Of rows with different versions each keeps only the values that no
-    newer row replaces, and is dropped when it has none. They are not merged: a value of a version in between may arrive
-    later, and it must replace the older value but not the newer one.
+    Rows with the same series, timestamp and version are merged. A row with an older version keeps only the values that
+    no newer row overwrites, and is dropped if none remain. Rows with different versions are not merged, because a write
+    with an intermediate version may still arrive and must replace the older value but not the newer one.
 
-    The newest row of each series and time is always kept, even if it has no value: ``rows`` may hold only the fields
-    that a query reads, and the point still exists.
+    The newest row of each series and timestamp is always kept, even if it has no value: ``rows`` may hold only the
+    fields that a query reads, and the point still exists.
     """
     if len(rows) < 2:
         return rows

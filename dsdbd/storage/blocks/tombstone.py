@@ -1,7 +1,7 @@
-"""Tombstone: a deletion of rows by series, time and version. Pure.
+"""Tombstones, which mark rows as deleted by series, time range and version.
 
-A tombstone hides rows from scans at once; flushes and merges leave such rows out. It is kept while a segment or a late
-batch may still bring one.
+A tombstone hides rows from scans immediately, and flushes and compactions drop those rows. The tombstone is kept as
+long as a segment or a late write may still contain a row that it deletes.
 """
 
 from __future__ import annotations
@@ -27,9 +27,10 @@ _FORMAT = 1
 
 
 class Tombstone(msgspec.Struct, frozen=True):
-    """Deletes rows of a measurement: of matching series, within inclusive times, with versions below ``version``.
+    """Delete marker for a measurement's rows in an inclusive time range with versions below ``version``.
 
-    ``predicate``: None for all series. ``files``: numbers of the segment files that may hold such rows.
+    ``predicate`` selects the series; None selects all series. ``files`` identifies the segment files that may still
+    contain deleted rows.
     """
 
     measurement: str
@@ -40,7 +41,7 @@ class Tombstone(msgspec.Struct, frozen=True):
     files: frozenset[tuple[int, int]] = frozenset()
 
     def covers(self, other: Tombstone) -> bool:
-        """Whether this tombstone hides every row that the other one hides."""
+        """Return True if this tombstone deletes every row that ``other`` deletes."""
         return (
             self.measurement == other.measurement
             and (self.predicate is None or self.predicate == other.predicate)
@@ -51,11 +52,11 @@ class Tombstone(msgspec.Struct, frozen=True):
 
 
 class MeasurementTombstones(tuple[Tombstone, ...]):
-    """The tombstones of one measurement, and the times that those about the same series hide together."""
+    """The tombstones of one measurement, with their deleted time ranges combined per tag predicate."""
 
     @functools.cached_property
     def hidden(self) -> Mapping[TagPredicate | None, HiddenTimes]:
-        """Deleted times by predicate."""
+        """The deleted time ranges for each tag predicate."""
         found: dict[TagPredicate | None, list[Tombstone]] = {}
         for one in self:
             found.setdefault(one.predicate, []).append(one)
@@ -65,7 +66,7 @@ class MeasurementTombstones(tuple[Tombstone, ...]):
         }
 
     def hides(self, other: Tombstone) -> bool:
-        """Whether these tombstones hide every row that another one of the measurement hides."""
+        """Return True if these tombstones together delete every row that ``other`` deletes."""
         return any(
             self.hidden[predicate].least_version(other.min_ns, other.max_ns) >= other.version
             for predicate in {None, other.predicate} & self.hidden.keys()
@@ -76,9 +77,9 @@ class MeasurementTombstones(tuple[Tombstone, ...]):
         return frozenset(self)
 
     def covers(self, other: Tombstone) -> bool:
-        """Whether one of these tombstones alone hides every row that another one hides.
+        """Return True if a single tombstone in this collection deletes every row that ``other`` deletes.
 
-        Replicas compare by this: so they end with the same tombstones, and not with some that hide the same.
+        Replicas use this test so that they converge on identical tombstones, not merely equivalent ones.
         """
         return other in self._distinct or (self.hides(other) and any(one.covers(other) for one in self))
 
@@ -87,7 +88,7 @@ NO_TOMBSTONES = MeasurementTombstones()
 
 
 def by_measurement(tombstones: Iterable[Tombstone]) -> dict[str, MeasurementTombstones]:
-    """Tombstones by the name of their measurement."""
+    """Group tombstones by measurement name."""
     found: dict[str, list[Tombstone]] = {}
     for one in tombstones:
         found.setdefault(one.measurement, []).append(one)
@@ -95,7 +96,7 @@ def by_measurement(tombstones: Iterable[Tombstone]) -> dict[str, MeasurementTomb
 
 
 class DeletionMask(msgspec.Struct, frozen=True):
-    """Tombstones for a known set of series; ``series``: bool by position, whether they are about it."""
+    """Deleted time ranges, and a boolean mask (``series``) of the series that they apply to."""
 
     series: Bools
     times: HiddenTimes
@@ -108,9 +109,10 @@ def deletion_masks(
     min_ns: int,
     max_ns: int,
 ) -> tuple[DeletionMask, ...]:
-    """Masks of the tombstones that may hide rows of some series (distinct numbers, in any order) and inclusive times.
+    """Return masks for the tombstones that may affect the given series in an inclusive time range.
 
-    ``select`` gives the numbers of the series that match a predicate. Positions in the masks are those in ``numbers``.
+    ``numbers`` holds distinct series IDs in any order, and each mask is aligned with it. ``select`` returns the IDs of
+    the series that match a predicate.
     """
     found = []
     for predicate, times in tombstones.hidden.items():
@@ -126,11 +128,14 @@ def deletion_masks(
 
 
 def deleted_rows(masks: Sequence[DeletionMask], rows: Rows) -> Bools | None:
-    """bool[n]: which rows are deleted; ``rows.series`` are positions. None when no row is."""
+    """Return a boolean mask of the deleted rows, or None if no row is deleted.
+
+    ``rows.series`` must contain positions in the masks rather than series IDs.
+    """
     if not masks or not len(rows):
         return None
     hidden: Bools = np.zeros(len(rows), dtype=np.bool_)
-    # There may be thousands of masks, each about one series: only its own rows are compared.
+    # There may be thousands of single-series masks, so compare each mask only with the rows of its series.
     starts = np.flatnonzero(np.concatenate([[True], rows.series[1:] != rows.series[:-1]]))
     stops, series = np.append(starts[1:], len(rows)), rows.series[starts]
     for one in masks:
@@ -142,21 +147,23 @@ def deleted_rows(masks: Sequence[DeletionMask], rows: Rows) -> Bools | None:
 
 
 def without_deleted(masks: Sequence[DeletionMask], rows: Rows) -> Rows:
-    """The rows that are not deleted."""
+    """Return ``rows`` without the rows that the masks delete."""
     hidden = deleted_rows(masks, rows)
     return rows if hidden is None else rows.take(np.flatnonzero(~hidden))
 
 
 def add_tombstones(known: Sequence[Tombstone], new: Sequence[Tombstone]) -> tuple[Tombstone, ...]:
-    """The tombstones with some more, without those that another one covers; that one gets their files.
+    """Combine ``known`` and ``new`` tombstones, dropping any tombstone that is covered by another.
 
-    One measurement has thousands of them where single values are deleted.
+    The covering tombstone inherits the files of the dropped one. Deleting individual values can create thousands of
+    tombstones per measurement, so a pairwise comparison is avoided.
     """
     names = {one.measurement for one in new}
     kept = [one for one in known if one.measurement not in names]
     some = [one for one in (*known, *new) if one.measurement in names]
-    # One that covers another stands before it. So it is among those that end as late, and of these only the newest
-    # counts: each list has ends, ascending, with versions, descending, and the places in ``kept``.
+    # After sorting, a tombstone can only be covered by an earlier one, and it is enough to check the newest that ends
+    # at least as late. Each list holds (end time, negated version, index in ``kept``), with end times ascending and
+    # versions descending.
     some.sort(key=lambda one: (one.min_ns, -one.max_ns, -one.version, one.predicate is not None))
     before: dict[tuple[str, TagPredicate | None], list[tuple[int, int, int]]] = {}
     for one in some:
@@ -180,10 +187,10 @@ def add_tombstones(known: Sequence[Tombstone], new: Sequence[Tombstone]) -> tupl
 def without_expired(
     known: Sequence[Tombstone], measurement: str, files: Iterable[tuple[int, int]], horizon: int
 ) -> tuple[Tombstone, ...]:
-    """The tombstones without those of a measurement that no row can meet any more.
+    """Return ``known`` without the tombstones of ``measurement`` that can no longer match any row.
 
-    ``files``: numbers of the measurement's segment files. Files that are gone were merged, and the result has no
-    deleted row. ``horizon``: no batch of a lower version is in memory or can still arrive.
+    ``files`` identifies the measurement's current segments. A file that no longer exists was compacted, which removed
+    its deleted rows. No batch with a version below ``horizon`` is in memory or can still arrive.
     """
     there = frozenset(files)
     kept = []
@@ -196,10 +203,11 @@ def without_expired(
 
 
 def after_restart(known: Iterable[Tombstone], files: Mapping[str, Iterable[tuple[int, int]]]) -> tuple[Tombstone, ...]:
-    """Tombstones after a start, with the segment files that there are now; ``files``: numbers by measurement.
+    """Return the tombstones with their file lists updated to the segments found at startup.
 
-    After a merge a crash may have come before the tombstones that it did not apply listed the new file. So a merged
-    file is taken to hold the deleted rows of the files that it replaced.
+    ``files`` lists the segments of each measurement. A crash can occur after a compaction but before the tombstones
+    that it did not apply reference the new file. A compacted file is therefore assumed to contain the deleted rows of
+    its inputs.
     """
     return tuple(
         replace(
@@ -220,7 +228,7 @@ def after_merge(
     merged: frozenset[tuple[int, int]],
     result: tuple[int, int],
 ) -> tuple[Tombstone, ...]:
-    """Tombstones after files were merged into one, to which only ``applied`` tombstones were applied."""
+    """Add a compaction's output file to the tombstones that affect its inputs but were not ``applied``."""
     done = {replace(one, files=frozenset()) for one in applied}
     return tuple(
         replace(one, files=one.files | {result})
@@ -245,7 +253,7 @@ class _File(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def encode_tombstones(tombstones: Iterable[Tombstone]) -> bytes:
-    """Tombstones as JSON: the content of a shard's file, and of messages between nodes."""
+    """Encode tombstones as JSON, the format used both on disk and between nodes."""
     wires = [
         _Wire(
             one.measurement,
@@ -261,7 +269,7 @@ def encode_tombstones(tombstones: Iterable[Tombstone]) -> bytes:
 
 
 def decode_tombstones(data: bytes) -> tuple[Tombstone, ...]:
-    """Decode the JSON of ``encode_tombstones``; raises CorruptData for anything else."""
+    """Decode the output of ``encode_tombstones``. Raises CorruptData if the data is invalid."""
     try:
         content = decode_json(data, _File)
         if content.format != _FORMAT:
@@ -282,9 +290,10 @@ def decode_tombstones(data: bytes) -> tuple[Tombstone, ...]:
 
 
 def decode_tombstone_file(data: bytes) -> tuple[Tombstone, ...]:
-    """Decode the file of a shard: JSON as above, and a line of it for each later addition. Raises CorruptData.
+    """Decode a shard's tombstone file: one JSON document, followed by a line for each later addition.
 
-    A last line without its end is left out: a crash cut it off before its deletion was confirmed.
+    An unterminated last line is ignored, because a crash truncated it before the delete was acknowledged. Raises
+    CorruptData.
     """
     first, *lines = data.split(b"\n")
     added = [one for line in lines[:-1] if line for one in decode_tombstones(line)]

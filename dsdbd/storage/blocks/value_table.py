@@ -1,7 +1,7 @@
-"""ValueTable: values of many fields, of any number of measurements, in one table. Pure, vectorised.
+"""A vectorised table that holds the values of many fields from any number of measurements.
 
-Most of what people store are thousands of series with few values each. What is done for each of them in a table of its
-own takes many times as long as what is done for all values together.
+A typical workload has thousands of series with few values each. Processing all values in one table is many times faster
+than processing a separate table per series.
 """
 
 from __future__ import annotations
@@ -24,38 +24,41 @@ _TEXT = TYPES.index(FieldType.STRING)
 
 
 def column_numbers(fields: Int64s | np.int64, series: Int64s) -> Int64s:
-    """One number for a field and a series: columns are in the order of their fields, then of their series."""
+    """Pack field IDs and series IDs into column IDs, which sort by field and then by series."""
     return (fields << _SERIES_BITS) | series
 
 
 def fields_of(columns: Int64s) -> Int64s:
-    """The field of each column."""
+    """Extract the field ID from each column ID."""
     return columns >> _SERIES_BITS
 
 
 def series_of(columns: Int64s) -> Int64s:
-    """The series of each column."""
+    """Extract the series ID from each column ID."""
     return columns & ((1 << _SERIES_BITS) - 1)
 
 
 def field_bounds(columns: Int64s, fields: Sequence[int] | Int64s) -> list[tuple[int, int]]:
-    """The first place of each field in sorted columns, and the one behind its last."""
+    """Return the half-open index range of each field in a sorted array of column IDs."""
     firsts = np.array(fields, np.int64) << _SERIES_BITS
     starts, stops = columns.searchsorted(np.stack([firsts, firsts + (1 << _SERIES_BITS)])).tolist()
     return list(zip(starts, stops, strict=True))
 
 
 def type_codes(fields: Int64s) -> Int64s:
-    """For each number of a field the place of its type in ``TYPES``."""
+    """Return the index in ``TYPES`` of the type of each field ID."""
     return fields & (len(TYPES) - 1)
 
 
 class ValueTable(msgspec.Struct, frozen=True, weakref=True):
-    """n values of fields and series that the catalog of a retention policy numbers.
+    """A table of n field values, identified by the field and series IDs of a retention policy's catalog.
 
-    ``column``: int64[n], see ``column_numbers``. ``time_ns``, ``version``: int64[n].
-    ``words``: int64[n], the bits of a float, an integer, 0 or 1 for a boolean, and for a string its place in ``texts``,
-    an Arrow ``string`` array.
+    Attributes:
+        column: int64[n], the column IDs (see ``column_numbers``).
+        time_ns: int64[n], the timestamps.
+        version: int64[n], the write versions.
+        words: int64[n], the values: the bits of a float, an integer, 0 or 1 for a boolean, or an index into ``texts``.
+        texts: An Arrow array of the string values.
     """
 
     column: Int64s
@@ -66,13 +69,13 @@ class ValueTable(msgspec.Struct, frozen=True, weakref=True):
 
     @staticmethod
     def empty() -> ValueTable:
-        """A table without values."""
+        """Return an empty table."""
         none: Int64s = np.empty(0, np.int64)
         return ValueTable(none, none, none, none)
 
     @staticmethod
     def of_column(field: int, series: Int64s, time_ns: Int64s, version: Int64s, values: Column) -> ValueTable:
-        """The values of one field that are there."""
+        """Build a table from the non-null values of one field."""
         if values.valid is not None:
             at = np.flatnonzero(values.valid)
             series, time_ns, version, values = series[at], time_ns[at], version[at], values.take(at)
@@ -84,17 +87,17 @@ class ValueTable(msgspec.Struct, frozen=True, weakref=True):
 
     @property
     def size_bytes(self) -> int:
-        """Memory of all arrays."""
+        """The total size of the table's arrays in bytes."""
         return 4 * self.column.nbytes + (int(self.texts.nbytes) if self.texts is not NO_TEXTS else 0)
 
     @property
     def fields(self) -> Int64s:
-        """Number of the field of each value."""
+        """The field ID of each value."""
         return fields_of(self.column)
 
     @property
     def series(self) -> Int64s:
-        """Number of the series of each value, in the index of its measurement."""
+        """The series ID of each value, within the index of its measurement."""
         return series_of(self.column)
 
     def text_lengths(self) -> Int64s:
@@ -105,18 +108,21 @@ class ValueTable(msgspec.Struct, frozen=True, weakref=True):
         return lengths
 
     def take(self, chosen: Int64s | Bools) -> ValueTable:
-        """Some of the values, by place or by mask."""
+        """Return the values selected by an index array or a boolean mask."""
         return ValueTable(
             self.column[chosen], self.time_ns[chosen], self.version[chosen], self.words[chosen], self.texts
         )
 
     def slice(self, start: int, stop: int) -> ValueTable:
-        """Neighbouring values, as views."""
+        """Return a zero-copy slice of the table."""
         part = slice(start, stop)
         return ValueTable(self.column[part], self.time_ns[part], self.version[part], self.words[part], self.texts)
 
     def in_order(self) -> ValueTable:
-        """The values by column and time, each once: the one with the greatest version, of equal ones the last."""
+        """Return the table sorted by column and time, keeping only the highest version of each value.
+
+        If versions are equal, the last value wins.
+        """
         if len(self) < 2:
             return self
         table = self
@@ -131,31 +137,31 @@ class ValueTable(msgspec.Struct, frozen=True, weakref=True):
         return table.take(np.append(~replaced, True)) if replaced.any() else table
 
     def starts(self) -> Int64s:
-        """First value of each column; the table must be in order."""
+        """Return the index of the first value of each column. The table must be sorted."""
         if not len(self):
             return np.empty(0, np.int64)
         return np.append(0, np.flatnonzero(self.column[1:] != self.column[:-1]) + 1)
 
     def bounds(self, fields: Sequence[int] | Int64s) -> list[tuple[int, int]]:
-        """The first value of each field, and the one behind its last; the table must be sorted by column."""
+        """Return the half-open index range of each field. The table must be sorted by column."""
         return field_bounds(self.column, fields)
 
     def of_fields(self, fields: Sequence[int]) -> list[tuple[int, ValueTable]]:
-        """The values of each field that has some; the table must be sorted by column."""
+        """Return a (field ID, table) pair for each field that has values. The table must be sorted by column."""
         found = zip(fields, self.bounds(fields), strict=True)
         return [(field, self.slice(start, stop)) for field, (start, stop) in found if start < stop]
 
     def values(self) -> Column:
-        """The values; all must be of one type, and there must be one."""
+        """Return the values as a ``Column``. The table must be non-empty and contain a single type."""
         kind = TYPES[int(type_codes(fields_of(self.column[0])))]
         return column_of(kind, self.words, self.texts)
 
     def rows(self, key: str) -> Rows:
-        """The values of one field as rows."""
+        """Convert a single-field table to ``Rows`` with the field key ``key``."""
         return Rows(self.series, self.time_ns, self.version, {key: self.values()})
 
     def without_unused_texts(self) -> ValueTable:
-        """The same values with only the texts that they have, each once."""
+        """Return the table with unreferenced and duplicate strings removed from ``texts``."""
         at = np.flatnonzero(type_codes(self.fields) == _TEXT)
         if not len(at):
             return msgspec.structs.replace(self, texts=NO_TEXTS)
@@ -166,7 +172,7 @@ class ValueTable(msgspec.Struct, frozen=True, weakref=True):
 
 
 def concat_values(tables: Sequence[ValueTable]) -> ValueTable:
-    """All values, table after table."""
+    """Concatenate value tables in the given order."""
     tables = [table for table in tables if len(table)]
     if len(tables) < 2:
         return tables[0] if tables else ValueTable.empty()

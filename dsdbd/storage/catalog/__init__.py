@@ -1,6 +1,7 @@
-"""Series catalog: numbers the series and fields of a retention policy, for all of its shards.
+"""Series catalog: assigns series and field IDs that are shared by the shards of a retention policy.
 
-``series_catalog`` has a series index for each measurement that needs one, ``field_numbers`` the fields. With these
-numbers one table holds values of thousands of measurements, and one scan reads many shards. ``sample_values`` makes
-such a table of written samples; ``joined_series`` compares the tags of series of many measurements at once.
+``series_catalog`` holds a series index for each measurement that needs one, and ``field_numbers`` assigns field IDs.
+Shared IDs let one table hold values from thousands of measurements and let one scan read many shards. ``sample_values``
+converts written samples to such a table, and ``joined_series`` filters the series of many measurements by tag in one
+pass.
 """

@@ -1,4 +1,4 @@
-"""FieldNumbers: numbers the measurements and fields of a retention policy, so that tables can name them."""
+"""Assignment of integer IDs to the measurements and fields of a retention policy."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from dsdbd.storage.index.accounting import Meter
 
 _CODES = {kind: code for code, kind in enumerate(TYPES)}
 _FIELD_BYTES, _MEASUREMENT_BYTES = 350, 650
-"""Memory of a field and of a measurement in a catalog, besides their names."""
+"""Memory used by a field and by a measurement in a catalog, excluding their names."""
 
 
 class NumberedField(NamedTuple):
-    """Values of one type under one key of a measurement."""
+    """The identity of a field: its measurement, key and type."""
 
     measurement: str
     key: str
@@ -26,11 +26,14 @@ class NumberedField(NamedTuple):
 
 
 class FieldNumbers:
-    """Fields by number. Any thread may call every method; a field and a measurement keep their numbers.
+    """Thread-safe registry of field and measurement IDs. An ID never changes once assigned.
 
-    A key whose values have another type in another shard is another field there. A number modulo the count of ``TYPES``
-    is the place of the type there. ``retyped``: numbers of the fields whose keys have several types.
-    ``has_typed_keys``: whether any key includes a type (``model.field_type``).
+    A key that has different types in different shards gets one field ID per type. A field ID modulo ``len(TYPES)`` is
+    the index of the field's type in ``TYPES``.
+
+    Attributes:
+        retyped: The IDs of the fields whose key has more than one type.
+        has_typed_keys: Whether any key includes a type (see ``model.field_type``).
     """
 
     def __init__(self, meter: Meter | None = None) -> None:
@@ -43,7 +46,7 @@ class FieldNumbers:
         self._measurements: dict[str, int] = {}
         self._names: list[str] = []
         self._measurement_of: list[int] = []
-        """By place of the field."""
+        """The measurement ID of each field, parallel to ``_fields``."""
         self._known_measurements: Int64s = np.empty(0, np.int64)
         self._adding = threading.Lock()
 
@@ -51,16 +54,16 @@ class FieldNumbers:
         return len(self._fields)
 
     def number(self, measurement: str, key: str, field_type: FieldType) -> int:
-        """Number of a field, which is added when it is new."""
+        """Return the ID of a field, assigning one if the field is new."""
         found = self._numbers.get((measurement, key, field_type))
         return self._add(NumberedField(measurement, key, field_type)) if found is None else found
 
     def find(self, measurement: str, key: str, field_type: FieldType) -> int:
-        """Return the number of a field, or -1 if it is unknown."""
+        """Return the ID of a field, or -1 if the field is unknown."""
         return self._numbers.get((measurement, key, field_type), -1)
 
     def numbers(self, fields: Sequence[tuple[str, str, FieldType]]) -> Int64s:
-        """As ``number`` for several fields: agents send the same ones again and again."""
+        """Return the IDs of several fields, assigning new IDs as needed. Optimized for already known fields."""
         known: dict[Any, int] = self._numbers
         try:
             return np.fromiter(map(known.__getitem__, fields), np.int64, len(fields))
@@ -81,21 +84,21 @@ class FieldNumbers:
                 numbers, (name, key, _) = self._numbers, field
                 others = [numbers[name, key, kind] for kind in TYPES if (name, key, kind) in numbers]
                 if others:
-                    # Readers go through the set that they have.
+                    # Copy on write: readers may be iterating over the old set.
                     self.retyped = self.retyped | {found, *others}
                 self._numbers[field] = found
             return found
 
     def field(self, number: int) -> NumberedField:
-        """The field of a number."""
+        """Return the field with the given ID."""
         return self._fields[number // len(TYPES)]
 
     def of(self, measurement: str) -> Sequence[int]:
-        """Return the field numbers of a measurement, oldest first, as a copy: writes to any shard can add more."""
+        """Return a copy of a measurement's field IDs, oldest first. Writes to any shard can add more."""
         return tuple(self._of.get(measurement, ()))
 
     def measurement(self, name: str) -> int:
-        """Number of a measurement, which is added when it is new."""
+        """Return the ID of a measurement, assigning one if the measurement is new."""
         found = self._measurements.get(name)
         if found is None:
             with self._adding:
@@ -108,16 +111,16 @@ class FieldNumbers:
         return found
 
     def measurement_name(self, number: int) -> str:
-        """The measurement of a number."""
+        """Return the name of the measurement with the given ID."""
         return self._names[number]
 
     @property
     def measurement_count(self) -> int:
-        """Number of the measurements."""
+        """The number of registered measurements."""
         return len(self._measurements)
 
     def measurements_of(self, fields: Int64s) -> Int64s:
-        """Numbers of the measurements of some fields."""
+        """Return the measurement ID for each field ID."""
         if len(self._known_measurements) < len(self._fields):
             self._known_measurements = np.array(self._measurement_of[: len(self._fields)], np.int64)
         return self._known_measurements[fields // len(TYPES)]

@@ -1,4 +1,4 @@
-"""IntegerMap: a number for each of many things that are numbered themselves, such as measurements."""
+"""A growable array that maps dense integer IDs, such as measurement IDs, to int64 values."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _SPARE = 64
 
 
 class IntegerMap:
-    """int64 by place, 0 where none was set. Any thread may call every method."""
+    """Thread-safe map from non-negative integer keys to int64 values. Unset keys map to 0."""
 
     __slots__ = ("_numbers", "_setting")
 
@@ -32,29 +32,29 @@ class IntegerMap:
                 larger = np.zeros(needed + needed // 2 + _SPARE, np.int64)
                 larger[: len(self._numbers)] = self._numbers
                 larger[places] = number
-                # Readers go on with the array that they have.
+                # Concurrent readers continue to use the old array.
                 self._numbers = larger
 
     def are_all_set(self, places: Int64s) -> bool:
-        """Return whether every place has a number other than 0."""
+        """Return True if every given key has a nonzero value."""
         try:
             return int(np.count_nonzero(self._numbers[places])) == len(places)
         except IndexError:
             return False
 
     def are_set(self, places: Int64s) -> Bools:
-        """For each place whether it has a number other than 0."""
+        """Return a boolean mask of the given keys that have a nonzero value."""
         numbers = self._numbers
         if not len(numbers):
             return np.zeros(len(places), np.bool_)
-        # An index, unlike ``take``, keeps the interpreter lock, which others may hold for milliseconds.
+        # Unlike ``take``, indexing does not release the GIL, which can take milliseconds to reacquire.
         found: Bools = numbers[np.minimum(places, len(numbers) - 1)] != 0
         return found & (places < len(numbers))
 
     def places(self) -> Int64s:
-        """The places that have a number other than 0."""
+        """Return the keys that have a nonzero value."""
         return np.flatnonzero(self._numbers)
 
     def places_above(self, number: int) -> Int64s:
-        """Return the places whose number is greater than ``number``."""
+        """Return the keys whose value is greater than ``number``."""
         return (self._numbers > number).nonzero()[0]

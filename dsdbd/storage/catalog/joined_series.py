@@ -1,4 +1,4 @@
-"""JoinedSeries: the series of many measurements as one set, with their tags in columns."""
+"""A combined view of the series of many measurements, with their tags stored in columns."""
 
 from __future__ import annotations
 
@@ -16,18 +16,20 @@ from dsdbd.storage.index.series_index import SeriesIndex
 
 
 class JoinedSeries:
-    """Series of measurements, by name and number. Any thread may call every method.
+    """Thread-safe set of series from several measurements, identified by measurement name and series ID.
 
-    Series of different measurements that have the same tags share an entry of one index. So all that compares or groups
-    tags is done once for all measurements.
-
-    ``of_run``: the series of each run that it was made of.
+    Series with identical tags share one index entry, so tag filtering and grouping run once for all measurements.
+    ``of_run`` maps each input run to the position of its series in this set.
     """
 
     def __init__(
         self, catalog: SeriesCatalog, names: Sequence[str], name_of_run: Int64s, number_of_run: Int64s
     ) -> None:
-        """``names``: of the measurements, sorted; the others: position there and number of the series, of each run."""
+        """Collect the distinct series of a list of runs.
+
+        ``names`` holds the sorted measurement names. For each run, ``name_of_run`` is an index into ``names`` and
+        ``number_of_run`` is the series ID.
+        """
         self._catalog = catalog
         self._names = names
         places = (name_of_run << 32) | number_of_run
@@ -49,21 +51,21 @@ class JoinedSeries:
 
     @cached_property
     def _tags(self) -> tuple[SeriesIndex, Int64s]:
-        """An index of the distinct sets of tags, and that of each series."""
+        """An index of the distinct tag sets, and the tag set ID of each series."""
         sizes = [len(Series(name, ()).key()) for name in self._names]
         keys = [b"m" + key[sizes[code] :] for key, code in zip(self.keys, self.name_codes.tolist(), strict=True)]
         index = SeriesIndex()
         return index, index.numbers(keys)
 
     def matching(self, predicate: TagPredicate) -> Bools:
-        """Which series match a predicate."""
+        """Return a boolean mask of the series that match a tag predicate."""
         index, of_series = self._tags
         matches: Bools = np.zeros(len(index), np.bool_)
         matches[index.select(predicate)] = True
         return matches[of_series]
 
     def tag_keys(self) -> list[frozenset[str]]:
-        """The tag keys of each measurement."""
+        """Return the tag keys of each measurement."""
         index, of_series = self._tags
         tables, keys_of = index.tag_key_sets(of_series)
         found = [frozenset[str]()] * len(self._names)
@@ -73,7 +75,7 @@ class JoinedSeries:
         return found
 
     def subset(self, series: Int64s) -> tuple[SeriesSet, Int32s]:
-        """The set of some series, given in any order and more than once, and the position of each there."""
+        """Return a ``SeriesSet`` of the given series and each input's position in it. Inputs may repeat."""
         if len(series) and (series[1:] > series[:-1]).all():
             chosen, position = series, np.arange(len(series), dtype=np.int32)
         else:

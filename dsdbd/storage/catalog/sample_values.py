@@ -1,4 +1,4 @@
-"""Turns samples into values that name their fields and series by the numbers of a catalog."""
+"""Conversion of written samples to value tables that use a catalog's field and series IDs."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from dsdbd.storage.blocks.value_table import ValueTable, column_numbers
 from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 
 _MANY = 1_024
-"""Series or fields that take some milliseconds to number when they are new."""
+"""IDs are assigned ahead of time for batches with more series or fields than this, which takes milliseconds."""
 
 
 def field_numbers(samples: Samples, catalog: SeriesCatalog) -> Int64s:
-    """Numbers of the fields of some samples."""
+    """Return the catalog IDs of the fields in ``samples``, assigning new IDs as needed."""
     return catalog.fields.numbers(samples.fields)
 
 
 def values_of(samples: Samples, fields: Int64s, version: int, catalog: SeriesCatalog) -> ValueTable:
-    """The samples as values; ``fields``: the numbers of their fields."""
+    """Convert samples to a ``ValueTable``, given the catalog IDs of their fields."""
     columns = column_numbers(fields[samples.field_of], _series_numbers(samples, catalog)[samples.key_of])
     versions = np.full(len(columns), version, np.int64)
     return ValueTable(columns, samples.time_ns, versions, samples.words, samples.texts)
@@ -37,9 +37,10 @@ def _series_numbers(samples: Samples, catalog: SeriesCatalog) -> Int64s:
 
 
 def number_ahead(points: Sequence[Points], catalog: SeriesCatalog) -> None:
-    """Give numbers to the fields and series of many points, so that it is quick to find them from then on.
+    """Assign field and series IDs for a large batch before the batch is applied.
 
-    All writes of a node wait for the thread that makes them visible: it must not number a million new series.
+    All writes on a node wait for the single thread that applies them, so that thread must not be held up by indexing a
+    million new series.
     """
     if type(points) is Samples:
         if len(points.keys) > _MANY or len(points.fields) > _MANY:

@@ -1,4 +1,4 @@
-"""SeriesCatalog: the series indexes of all measurements of a retention policy, which its shards share."""
+"""The series indexes of all measurements in a retention policy, shared by its shards."""
 
 from __future__ import annotations
 
@@ -22,30 +22,30 @@ from dsdbd.storage.index.known_keys import EncodedKeys
 from dsdbd.storage.index.series_index import SeriesIndex
 
 MOST_SERIES = 1 << 18
-"""A catalog with more series takes no further shard, because queries take time for every series in the catalog."""
+"""A catalog with more series than this accepts no new shards, because query time grows with catalog size."""
 _MOST_NEW = 4_096
-"""Series of a measurement that wait for an index; to index them takes some tens of milliseconds."""
+"""Maximum number of unindexed series per measurement. Indexing this many takes tens of milliseconds."""
 _KEY_BYTES = 120
-"""Memory of one of these series besides the text of its key."""
+"""Memory used by an unindexed series, excluding the bytes of its key."""
 _FEW = 8
-"""Series whose tags are read from their keys, without an index."""
+"""For up to this many series, tags are parsed from the series keys instead of building an index."""
 _MAX_KNOWN = 16
-"""Files of neighbouring weeks mostly have the same columns. So many lists of these are remembered."""
+"""Number of column lists to cache. Files of consecutive shards usually have the same columns."""
 _MAX_KNOWN_COLUMNS = 1 << 16
-"""Longer lists are not remembered, because they would keep their memory after their files were replaced."""
+"""Longer column lists are not cached, because they would still use memory after their files are replaced."""
 _PLAIN_KEY = re.compile(rb"[^,\\]*+(?:,[^,=\\]++=[^,\\]++)*+")
-"""Keys that ``parse_key`` accepts, but for those with escapes and with letters beyond ASCII."""
+"""Matches valid series keys without escapes. ASCII keys that match do not need to be validated by ``parse_key``."""
 _changes = itertools.count(1)
 _catalog_ids = itertools.count(1)
 _making = threading.Lock()
 
 
 class CatalogEntry:
-    """The series of one measurement. Any thread may call every method.
+    """The series of one measurement. All methods are thread-safe.
 
-    Series are indexed when there is a query, a flush, or many of them: a dictionary takes a new one in a hundredth of
-    the time, and an index takes many at once in a tenth. Most measurements of a household or a broker have one series,
-    whose key takes a fiftieth of the memory of an index.
+    Series are kept in a dictionary until a query, a flush or their number requires an index. Adding a series to the
+    dictionary is about 100 times faster than adding it to the index, and bulk indexing is about 10 times faster. Many
+    home automation and MQTT measurements have only one series, whose key uses 2% of the memory of an index.
     """
 
     __slots__ = ("_changes", "_index", "_key_caches", "_meter", "_new", "number_of_measurement")
@@ -57,26 +57,26 @@ class CatalogEntry:
         meter: Meter | None = None,
         key_caches: KeyCaches | None = None,
     ) -> None:
-        """``changes``: by the numbers of the measurements of a catalog."""
+        """Create an entry. ``changes`` holds the catalog's change counters, indexed by measurement ID."""
         self._meter = meter or Meter()
         self._key_caches = key_caches
         self._changes = IntegerMap() if changes is None else changes
         self.number_of_measurement = number_of_measurement
         self._new: dict[bytes, int] = {}
-        """Numbers of the series as long as there is no index, in their order."""
+        """Series IDs by key, in ID order. Used only until the index is built."""
         self._index: SeriesIndex | None = None
 
     def __len__(self) -> int:
-        new = self._new  # first: it is emptied when there is an index
+        new = self._new  # read before ``_index``: building the index resets ``_new``
         return len(new) if self._index is None else len(self._index)
 
     @property
     def rows_changed(self) -> int:
-        """Another number after each change of what any shard has of these series."""
+        """A counter that changes whenever the rows of this measurement change in any shard."""
         return self._changes[self.number_of_measurement]
 
     def note_change(self) -> None:
-        """Note that a shard may have other rows of these series now."""
+        """Record that the rows of this measurement may have changed in some shard."""
         self._changes[self.number_of_measurement] = next(_changes)
 
     @property
@@ -86,7 +86,7 @@ class CatalogEntry:
 
     @property
     def index(self) -> SeriesIndex:
-        """The index, with all series."""
+        """The index of all series of the measurement, built on first access."""
         if self._index is None:
             with _making:
                 if self._index is None:
@@ -97,12 +97,12 @@ class CatalogEntry:
         return self._index
 
     def _index_of(self, keys: list[bytes]) -> SeriesIndex:
-        """Return an index in which the number of each key is its position."""
+        """Build an index in which each key's ID equals its position in ``keys``."""
         meter = Meter(self._meter)
         index = SeriesIndex(meter=meter, key_caches=self._key_caches)
         if (index.numbers(keys) == np.arange(len(keys))).all():
             return index
-        # Bulk insertion has numbered series with the same tag keys together.
+        # Bulk insertion grouped the series by tag keys and changed their order, so insert them one at a time.
         meter.add(-meter.size_bytes)
         index = SeriesIndex(meter=self._meter, key_caches=self._key_caches)
         for key in keys:
@@ -110,14 +110,14 @@ class CatalogEntry:
         return index
 
     def number(self, key: bytes) -> int:
-        """Number of a series, which is added when it is new; raises CorruptData for bytes that are no series key."""
+        """Return the ID of a series, adding the series if new. Raises CorruptData if ``key`` is invalid."""
         found = self._new.get(key)
         if found is None and self._index is None:
             found = self._add(key)
         return self.index.number(key) if found is None else found
 
     def _add(self, key: bytes) -> int | None:
-        """Number of a series, which may be new; None where the index has to tell."""
+        """Return the ID of a series from the dictionary, adding it if new, or None if the index must be used."""
         if not (key.isascii() and _PLAIN_KEY.fullmatch(key)):
             parse_key(key)
         with _making:
@@ -128,7 +128,7 @@ class CatalogEntry:
         return None
 
     def numbers(self, keys: Sequence[bytes]) -> Int64s:
-        """As ``number`` for several series, in their order."""
+        """Return the ID of each series key, adding the series that are new."""
         if self._index is None and len(self._new) + len(keys) <= _MOST_NEW and type(keys) is not EncodedKeys:
             try:
                 return np.fromiter(map(self._new.__getitem__, keys), np.int64, len(keys))
@@ -137,27 +137,27 @@ class CatalogEntry:
         return self.index.numbers(keys)
 
     def contains(self, keys: Sequence[bytes]) -> Bools:
-        """Return which series have a number, without adding any."""
-        new = self._new  # first: it is emptied when there is an index
+        """Return a boolean mask of the series keys that are already known, without adding any."""
+        new = self._new  # read before ``_index``: building the index resets ``_new``
         if self._index is None:
             return np.fromiter(map(new.__contains__, keys), np.bool_, len(keys))
         found = [self._index.find(keys[start : start + STEP]) for start in range(0, len(keys), STEP)]
         return np.concatenate([np.empty(0, np.int64), *found]) >= 0
 
     def newest_key(self) -> bytes:
-        """Return the key of the series that was added last; there must be one."""
+        """Return the key of the most recently added series. The entry must not be empty."""
         with _making:
             return next(reversed(self._new)) if self._index is None else self._index.keys.key(len(self._index) - 1)
 
     def keys(self, numbers: Int64s) -> list[bytes]:
-        """Keys of some series."""
+        """Return the series keys for the given series IDs."""
         new: Sequence[bytes] = list(self._new) if len(self._new) <= _FEW else ()
         if self._index is None and new:
             return [new[number] for number in numbers.tolist()]
         return self.index.subset("", numbers).series_keys()
 
     def tag_keys(self, numbers: Int64s) -> Iterable[str]:
-        """Tag keys that any of some series has."""
+        """Return the union of the tag keys of the given series."""
         new = list(self._new) if len(self._new) <= _FEW else ()
         if self._index is None and new:
             return {name for number in numbers.tolist() for name, _ in parse_key(new[number]).tags}
@@ -165,12 +165,14 @@ class CatalogEntry:
 
 
 class SeriesCatalog:
-    """The series of each measurement. A series has one number in all shards, so one scan can read them together.
+    """Thread-safe registry of series IDs. Shards that share a catalog can be read in a single scan.
 
-    Any thread may call every method. ``fields``: numbers of the fields and measurements. ``known_columns``: the
-    columns of files by a digest of their names. ``id``: unique in the process, for the keys of caches that hold series
-    numbers. ``meter``: the memory of the catalog, which counts towards ``memory``. ``schema_version``: grows
-    with each call of ``note_schema_changes``.
+    Attributes:
+        fields: The field and measurement IDs.
+        known_columns: Cached column lists of segment files, keyed by a digest of the column names.
+        id: A process-wide unique ID, used in the keys of caches that hold series IDs.
+        meter: The catalog's memory usage, which counts towards ``memory``.
+        schema_version: A counter that is incremented by ``note_schema_changes``.
     """
 
     def __init__(self, memory: SeriesMemory | None = None) -> None:
@@ -184,11 +186,11 @@ class SeriesCatalog:
         self._schema_versions = IntegerMap()
         self._schema_lock = threading.Lock()
         self._numbers: dict[bytes, int] = {}
-        """Of series that were sent in samples."""
+        """Cache of series IDs by key, for series that were written as samples."""
         self._entries: dict[str, CatalogEntry] = {}
 
     def entry(self, measurement: str) -> CatalogEntry:
-        """The series of a measurement; an entry is made when it is new."""
+        """Return the catalog entry of a measurement, creating it if necessary."""
         found = self._entries.get(measurement)
         if found is None:
             made = CatalogEntry(self._changes, self.fields.measurement(measurement), self.meter, self._key_caches)
@@ -196,9 +198,10 @@ class SeriesCatalog:
         return found
 
     def series_numbers(self, keys: Sequence[bytes], measurements_of: Callable[[Int64s], list[str]]) -> Int64s:
-        """Numbers of series of many measurements; new ones are added, as by ``CatalogEntry.numbers``.
+        """Return the IDs of series keys from any number of measurements, adding the series that are new.
 
-        ``measurements_of`` gives those of some keys by their places. Agents send the same series again and again.
+        ``measurements_of`` returns the measurement names for the given indexes into ``keys``. IDs are cached, because
+        agents write the same series repeatedly.
         """
         known = self._numbers
         numbers = np.fromiter(map(known.get, keys, itertools.repeat(-1)), np.int64, len(keys))
@@ -215,25 +218,25 @@ class SeriesCatalog:
         return numbers
 
     def find(self, measurement: str) -> CatalogEntry | None:
-        """The series of a measurement; None where no shard has seen it."""
+        """Return the catalog entry of a measurement, or None if the measurement is unknown."""
         return self._entries.get(measurement)
 
     def note_changes(self, measurements: Int64s) -> None:
-        """As ``CatalogEntry.note_change`` for several measurements, given their numbers."""
+        """Record that the rows of the measurements with the given IDs may have changed."""
         self._changes[measurements] = next(_changes)
 
     def note_schema_changes(self, measurements: Int64s) -> None:
-        """Record that a shard may have gained or lost series or fields of measurements, given their numbers."""
+        """Record that the measurements with the given IDs may have gained or lost series or fields."""
         with self._schema_lock:
             self._schema_versions[measurements] = self.schema_version + 1
             self.schema_version += 1
 
     def schema_changes_since(self, version: int) -> list[str]:
-        """Return the measurements with a schema change after a value of ``schema_version``."""
+        """Return the names of the measurements whose schema changed after the given ``schema_version``."""
         return list(map(self.fields.measurement_name, self._schema_versions.places_above(version).tolist()))
 
     def know_columns(self, digest: bytes, columns: FileColumns) -> None:
-        """Remember the columns of a file; those that came first are forgotten."""
+        """Cache the column list of a file, evicting the oldest entries if the cache is full."""
         if len(columns.numbers) <= _MAX_KNOWN_COLUMNS:
             self.known_columns[digest] = columns
         while len(self.known_columns) > _MAX_KNOWN:
@@ -246,5 +249,5 @@ class SeriesCatalog:
 
     @property
     def is_full(self) -> bool:
-        """Whether a new shard had better get another catalog."""
+        """Whether the catalog is so large that new shards should use a new catalog."""
         return self.series_count > MOST_SERIES

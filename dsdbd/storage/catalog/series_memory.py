@@ -1,4 +1,4 @@
-"""SeriesMemory: how much memory the series index of a store uses, and what is allowed at that level."""
+"""Memory accounting and limits for the series index of a store."""
 
 from __future__ import annotations
 
@@ -41,26 +41,26 @@ class SeriesMemory:
         self._measured_s = 0.0
 
     def meter(self) -> Meter:
-        """Return a new meter, which counts until it is garbage."""
+        """Return a new meter, whose usage is counted until the meter is garbage collected."""
         meter = Meter()
         with self._lock:
             self._meters.add(meter)
         return meter
 
     def measure(self) -> int:
-        """Return the memory in use."""
+        """Recompute and return the memory used by the series index, in bytes."""
         with self._lock:
             self._used_bytes = sum(meter.size_bytes for meter in self._meters)
             self._measured_s = time.monotonic()
             return self._used_bytes
 
     def used_bytes(self) -> int:
-        """Return a recent result of ``measure``."""
+        """Return the memory used by the series index, recomputing it if the cached value is stale."""
         return self.measure() if time.monotonic() - self._measured_s > _MEASUREMENT_AGE_S else self._used_bytes
 
     @property
     def is_short(self) -> bool:
-        """Whether memory should be released."""
+        """Whether the series index is close enough to its limit that idle shards should be unloaded."""
         return self.used_bytes() > self.limit_bytes * _RELEASE_FRACTION
 
     def has_spare_room(self) -> bool:
@@ -73,7 +73,7 @@ class SeriesMemory:
         return not self.is_full and self.used_bytes() < self.limit_bytes
 
     def check_room_to_read(self, shard_id: int) -> None:
-        """Raise Overloaded if a read may not load more series."""
+        """Raise Overloaded if the series index is too large for a query to load more series."""
         max_bytes = _READ_FACTOR * self.limit_bytes
         if self.used_bytes() > max_bytes and self.measure() > max_bytes:
             raise Overloaded(

@@ -1,4 +1,4 @@
-"""Merge of segments: ``policy`` chooses neighbours of similar size, ``merge`` writes them as one.
+"""Segment compaction: ``policy`` selects adjacent segments of similar size and ``merge`` combines them.
 
-Row groups are read and written one after another, so segments larger than memory can be merged.
+Row groups are streamed, so segments larger than memory can be compacted.
 """

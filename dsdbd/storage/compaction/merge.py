@@ -1,4 +1,4 @@
-"""Merges segments of one measurement into one, row group by row group, so that files of any size fit into memory."""
+"""Compaction of a measurement's segments into one file, streamed by row group to bound memory use."""
 
 from __future__ import annotations
 
@@ -26,18 +26,18 @@ from dsdbd.system import durable_files
 from dsdbd.system.free_space import reserve_of, space_of
 
 _RESERVE_BYTES = 64 << 20
-"""Free space that a merge leaves, whatever the settings."""
+"""Minimum disk space that a compaction leaves free, regardless of the settings."""
 
 
 class CompactionStopped(Exception):
-    """The merge was stopped early; its unfinished file is gone."""
+    """Raised when a compaction is cancelled. The partial output file has been removed."""
 
 
 class Throttle(msgspec.Struct, frozen=True):
-    """Keeps a merge within a rate, and stops it.
+    """Callbacks that rate-limit and cancel a compaction.
 
-    ``rest`` is called with the decoded bytes of each row group that was written, and may wait. ``is_stopped`` says
-    whether to end early.
+    ``rest`` is called with the uncompressed size of each row group written, and may sleep. ``is_stopped`` returns True
+    if the compaction should be cancelled.
     """
 
     rest: Callable[[int], None]
@@ -48,12 +48,12 @@ UNTHROTTLED = Throttle(unthrottled, lambda: False)
 
 
 def throttle_wait_s(size_bytes: int, bytes_per_s: int, spent_s: float) -> float:
-    """Time to wait after ``size_bytes`` that took ``spent_s``, so as to stay within the rate. Pure."""
+    """Return the seconds to sleep to stay within the rate, after writing ``size_bytes`` in ``spent_s``."""
     return max(0.0, size_bytes / bytes_per_s - spent_s)
 
 
 def choose_segments(segments: Sequence[Segment], settings: StoreSettings, *, full: bool) -> list[Segment]:
-    """Neighbouring segments to merge now, oldest first; empty when there is nothing to do. Pure."""
+    """Return the adjacent segments to compact next, oldest first, or an empty list if there are none."""
     plan = choose_full_merge if full else choose_merge
     sizes = [segment.memory_bytes for segment in segments]
     choice = plan(sizes, fan=settings.merge_files, max_bytes=settings.merge_max_bytes)
@@ -64,21 +64,24 @@ def choose_segments(segments: Sequence[Segment], settings: StoreSettings, *, ful
 
 
 def has_room(directory: Path, size_bytes: int, reserve_bytes: int = 0) -> bool:
-    """Whether a new file of so many bytes leaves as many free for the log, and the reserve. Raises OSError."""
+    """Return True if a new file of ``size_bytes`` leaves the reserve free, plus as much again for the WAL.
+
+    Raises OSError.
+    """
     space = space_of(directory)
     return space.free > 2 * size_bytes + max(_RESERVE_BYTES, reserve_of(space.total, reserve_bytes))
 
 
 def has_room_to_purge(directory: Path, size_bytes: int) -> bool:
-    """Whether a file can be rewritten without its deleted rows. That frees space, so it may use the reserve.
+    """Return True if there is enough disk space to rewrite a file without its deleted rows.
 
-    Raises OSError.
+    Purging frees space, so it may use the disk reserve. Raises OSError.
     """
     return space_of(directory).free > size_bytes + MIN_RAFT_FREE_BYTES
 
 
 def all_rows(rows: Rows) -> Rows:
-    """Every row."""
+    """Return ``rows`` unchanged. This is the default row filter of a compaction."""
     return rows
 
 
@@ -91,12 +94,14 @@ def merge_segments(
     filter_rows: Callable[[Rows], Rows] = all_rows,
     layout: SegmentLayout = DEFAULT_LAYOUT,
 ) -> Int64s | None:
-    """Write the rows of ``segments``, oldest first, to the segment ``path``; returns the rank of each of its runs.
+    """Compact ``segments`` (oldest first) into a new segment at ``path``.
 
-    ``ranks``: by series number its place in ``series``, which is in key order and holds every series of the segments.
-    Rows of the same series and time are folded as by ``fold_for_storage``; then ``filter_rows`` may leave out rows,
-    which have ranks for series. None, and no file, when no row is left. Memory: about two row groups of each segment.
-    Durable on return. Raises DamagedBlock, CompactionStopped and OSError; then no file is left.
+    ``series`` contains all series of the inputs in key order, and ``ranks`` maps each series ID to its position in
+    ``series``. Duplicate rows are reduced by ``fold_for_storage`` and then passed to ``filter_rows``, with ranks in
+    place of series IDs. About two row groups per input are held in memory.
+
+    Returns the series rank of each run in the new file, which is durable on return. If no rows remain, returns None and
+    creates no file. Raises DamagedBlock, CompactionStopped or OSError, in which case no file is left behind.
     """
     types = dict(schema_of(segments))
     sources = [_Source(segment, ranks) for segment in segments]
@@ -123,14 +128,14 @@ def merge_segments(
 
 
 class _NoRowsLeftError(Exception):
-    """No row is left, so the unfinished file must go."""
+    """Raised internally to discard the output file when a compaction produces no rows."""
 
 
 def _nullable(segments: Sequence[Segment], types: Mapping[str, FieldType]) -> set[str]:
-    """Fields that some row of the result may not have.
+    """Return the fields that may be null in the compacted segment.
 
-    Of two rows of one series and time the older keeps only the fields that the newer does not have. So where rows of
-    two files may meet and some of them do not have a field, any field may be missing.
+    If two rows share a series and timestamp, the older row keeps only the fields that the newer row lacks. Every field
+    is therefore nullable if the inputs overlap in time and any input has null values.
     """
     missing = {
         key
@@ -144,7 +149,7 @@ def _nullable(segments: Sequence[Segment], types: Mapping[str, FieldType]) -> se
 
 
 class _Source:
-    """Reads one segment from front to back; ``rows``: read and not yet merged, with ranks for series numbers."""
+    """Sequential reader of one compaction input. ``rows`` buffers unmerged rows, with ranks as series IDs."""
 
     def __init__(self, segment: Segment, ranks: Int64s) -> None:
         self._segment = segment
@@ -152,11 +157,11 @@ class _Source:
         self._next_group = 0
         self.rows: Rows | None = None
         self.refill_rows = max(segment.rows // segment.row_groups // 2, 1)
-        """The next row group is read when fewer rows are left."""
+        """The next row group is read when fewer than this many rows are buffered."""
 
     @property
     def more(self) -> bool:
-        """Whether row groups are left to read."""
+        """Whether the segment has unread row groups."""
         return self._next_group < self._segment.row_groups
 
     def read_group(self) -> None:
@@ -169,12 +174,12 @@ class _Source:
         self.rows = rows if self.rows is None else concat_rows([self.rows, rows], self._segment.fields)
 
     def last_key(self) -> tuple[int, int]:
-        """Rank and time of the last row that was read."""
+        """Return the series rank and timestamp of the last buffered row."""
         assert self.rows is not None, "asked of sources with rows"
         return int(self.rows.series[-1]), int(self.rows.time_ns[-1])
 
     def take(self, below: tuple[int, int] | None) -> MemoryBlock | None:
-        """Remove and return the rows in front of a rank and time, or all."""
+        """Remove and return the buffered rows before the (rank, timestamp) key ``below``, or all rows if None."""
         rows = self.rows
         if rows is None:
             return None
@@ -187,10 +192,10 @@ class _Source:
 
 
 def _merged_rows(sources: Sequence[_Source], types: Mapping[str, FieldType], throttle: Throttle) -> Iterator[Rows]:
-    """The rows of all sources by (series, time, version), folded, in pieces that share no series and time.
+    """Yield the merged rows of all sources in sorted batches that never split a (series, time) key.
 
-    A row can be merged when all sources were read beyond its series and time. So the bound is the least of the last
-    rows that were read of sources with more to come. Rows at the bound wait, because others of their time may follow.
+    A row can be emitted once every source has been read past its key, so each batch ends at the smallest last key among
+    the unfinished sources. Rows with exactly that key are held back, because more may follow.
     """
     while True:
         if throttle.is_stopped():
@@ -207,7 +212,7 @@ def _merged_rows(sources: Sequence[_Source], types: Mapping[str, FieldType], thr
         elif bound is None:
             return
         else:
-            # All rows that were read of some source have one series and time: read on.
+            # All buffered rows of some source share one key, so read more from that source.
             for key, source in open_ends:
                 if key == bound:
                     source.read_group()

@@ -1,4 +1,4 @@
-"""Which neighbouring segments to merge next. Pure."""
+"""Compaction policy: pure functions that select the adjacent segments to compact next."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ def _tier(size: int, fan: int) -> int:
 
 
 def choose_merge(sizes: Sequence[int], *, fan: int, max_bytes: int) -> tuple[int, int] | None:
-    """Range of segments to merge, half open, oldest first; None when there is nothing to do.
+    """Return the half-open index range of the segments to compact, or None if no compaction is due.
 
-    Sizes fall into tiers that grow by ``fan``. The newest segments up to a tier are merged as soon as they are ``fan``
-    many, so a row is rewritten once per tier, and of the segments small enough to be merged (an ``fan``-th of
-    ``max_bytes``) fewer than ``fan`` stay per tier.
+    ``sizes`` is ordered oldest first. Segments are grouped into size tiers that grow by a factor of ``fan``. The newest
+    segments up to a tier are compacted once there are ``fan`` of them. A row is therefore rewritten once per tier, and
+    each tier up to ``max_bytes / fan`` keeps fewer than ``fan`` segments.
     """
     for tier in range(_tier(max(max_bytes // fan, 1), fan) + 1):
         start = len(sizes)
@@ -33,10 +33,10 @@ def choose_merge(sizes: Sequence[int], *, fan: int, max_bytes: int) -> tuple[int
 
 
 def choose_full_merge(sizes: Sequence[int], *, fan: int, max_bytes: int) -> tuple[int, int] | None:
-    """Range of segments to merge when the shard takes no more writes, half open; None when there is nothing to do.
+    """Return the half-open index range of the segments to compact in an idle shard, or None.
 
-    The longest range of neighbours that fit in one file, the oldest of equals. A file is not rewritten to take in
-    others that together have less than a ``fan``-th of its size.
+    The longest range of adjacent segments that fits in one file is chosen; ties go to the oldest range. A file is not
+    rewritten just to absorb files that total less than 1/``fan`` of its size.
     """
     best: tuple[int, int] | None = None
     for start in range(len(sizes)):
@@ -53,9 +53,9 @@ def choose_full_merge(sizes: Sequence[int], *, fan: int, max_bytes: int) -> tupl
 
 
 def within_memory(group_bytes: Sequence[int], start: int, stop: int, *, max_bytes: int) -> int:
-    """An earlier end of a range of segments, so that a merge holds no more than ``max_bytes``; two segments at least.
+    """Return a new ``stop`` for a range of segments so that compacting them fits in ``max_bytes`` of memory.
 
-    ``group_bytes``: bytes of the largest row group of each segment.
+    ``group_bytes`` holds the size of each segment's largest row group. At least two segments are kept.
     """
     end = start + min(2, stop - start)
     total = sum(group_bytes[start:end])

@@ -1,10 +1,11 @@
-"""Digests of the rows of a shard, by which replicas find their differences, and the exchange of these rows.
+"""Shard digests and row exchange, which replicas use to find and repair their differences.
 
-The content of a replica is a set: for each measurement, series, time and field the value of the highest version, less
-what tombstones of a higher version hide. A digest is a sum of hashes of the values (``dsdbd.model.digest``), so it does
-not depend on how rows are spread over memory and segments. Merging two such sets is commutative, associative and
-idempotent: replicas may take rows of each other in any order, and twice as well.
+The content of a replica is the highest-version value for each measurement, series, timestamp and field, excluding
+values deleted by newer tombstones. A digest is a sum of value hashes (``dsdbd.model.digest``), so it does not depend on
+how rows are distributed over memory and segments. Merging replica contents is commutative, associative and idempotent,
+so replicas can exchange rows in any order and more than once.
 
-Each block keeps its own sum. Where blocks overlap, the values that several of them have are subtracted, and the value
-that counts is added. A segment gets its sum when it is written; a node that copies the file byte by byte uses it too.
+A sum is cached for each block. If blocks overlap, the duplicated values are subtracted and the winning value is added.
+A segment's sum is computed when the segment is written, and is reused by a node that receives an exact copy of the
+file.
 """

@@ -1,4 +1,4 @@
-"""Compares rows of another replica with those of this shard. Pure, vectorised."""
+"""Vectorised comparison of rows from another replica with the rows of the local shard."""
 
 from __future__ import annotations
 
@@ -16,9 +16,10 @@ from dsdbd.storage.blocks.tombstone import DeletionMask, Tombstone, deleted_rows
 
 
 class RowDiff:
-    """Finds the rows of another replica that this shard is missing; ``add_local`` takes the shard's rows.
+    """Finds the rows of a remote replica that the local shard is missing.
 
-    ``series``: int64[n], the number of each row's series in the shard, -1 for one it does not have.
+    Pass the local rows to ``add_local``, then call ``missing``. ``series`` holds the local series ID of each remote
+    row, or -1 if the series is unknown locally.
     """
 
     def __init__(self, points: Points, versions: Int64s, series: Int64s) -> None:
@@ -30,7 +31,7 @@ class RowDiff:
             self._fields[key] = _Field(column, value_hashes(key, column), len(self._places))
 
     def add_local(self, rows: Rows) -> None:
-        """Compare with some rows of the shard, folded, each series and time in one call only."""
+        """Record a batch of deduplicated local rows. A (series, time) key must not span several calls."""
         if not len(rows) or not len(self._times):
             return
         rank = np.minimum(self._times.searchsorted(rows.time_ns), len(self._times) - 1)
@@ -47,7 +48,7 @@ class RowDiff:
                 field.add_local(some, value_hashes(key, some), versions, at)
 
     def missing(self) -> Bools:
-        """bool[n]: the rows with a value that is newer than the shard's, or that the shard does not have at all."""
+        """Return a mask of the remote rows that have a value that is missing or older in the local shard."""
         found: Bools = np.zeros(len(self._versions), dtype=np.bool_)
         for field in self._fields.values():
             found |= field.missing(self._versions, self._place_of)
@@ -64,7 +65,7 @@ def _local_column(rows: Rows, key: str, field_type: FieldType) -> Column | None:
 
 
 class _Field:
-    """One field of the other replica's rows, and the shard's value at each place (distinct series and time)."""
+    """One field of the remote rows, and the state of the local value at each distinct (series, time) key."""
 
     def __init__(self, column: Column, hashes: UInt64s, places: int) -> None:
         self.column = column
@@ -80,7 +81,7 @@ class _Field:
 
     def missing(self, versions: Int64s, place_of: Int64s) -> Bools:
         there, known = self._there[place_of], self._version[place_of]
-        # Two values of one version should never exist; where they do, all replicas choose the same.
+        # Two different values should never share a version. If they do, every replica picks the higher hash.
         other = (versions == known) & (self._hashes > self._hash[place_of])
         found: Bools = ~there | (versions > known) | other
         return found if self.column.valid is None else found & self.column.valid
@@ -89,9 +90,10 @@ class _Field:
 def deleted_points(
     points: Points, versions: Int64s, series: Int64s, masks: Sequence[DeletionMask], tombstones: Iterable[Tombstone]
 ) -> Bools:
-    """bool[n]: the rows that the shard's deletions hide; ``series``: as for RowDiff.
+    """Return a mask of the remote rows that are deleted by local tombstones.
 
-    ``masks``: the tombstones for series that the shard has, by number; other series are compared with ``tombstones``.
+    ``series`` holds the local series ID of each row, or -1 if unknown. Known series are checked against ``masks``,
+    which are indexed by series ID, and unknown series against ``tombstones``.
     """
     found: Bools = np.zeros(len(points), dtype=np.bool_)
     known = np.flatnonzero(series >= 0)
@@ -120,9 +122,9 @@ def _deleted_new(points: Points, versions: Int64s, rows: Int64s, tombstones: Ite
 
 
 def time_bounds(points: Points, series: Int64s, count: int) -> tuple[Bools, Int64s, Int64s]:
-    """By series number whether it has rows among the points, and their first and last time.
+    """Return three arrays by series ID: whether the series occurs in ``points``, and its min and max timestamps.
 
-    ``count``: number of series of the shard.
+    ``count`` is the number of series in the shard.
     """
     known = np.flatnonzero(series >= 0)
     low: Int64s = np.full(count, (1 << 63) - 1, dtype=np.int64)

@@ -1,4 +1,4 @@
-"""Digests of a measurement: the sum over its blocks, corrected where several blocks have the same series and time."""
+"""Measurement digests, computed as the sum of the block digests with a correction for overlapping rows."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from dsdbd.storage.segment.reader import Segment
 
 
 class Digester:
-    """Adds up the hashes of rows. ``below``: only versions lower than this count (None: all)."""
+    """Sums row hashes into digest cells. If ``below`` is set, only rows with lower versions are included."""
 
     def __init__(self, hashes: UInt64s, ranges: TimeRanges, below: int | None) -> None:
         self._hashes = hashes
@@ -26,7 +26,7 @@ class Digester:
         self._below = below
 
     def sums(self, pieces: Iterable[Rows]) -> UInt64s:
-        """uint64[CELLS] of rows in which each value is once."""
+        """Return the uint64[CELLS] hash sums of the row batches, which must not contain duplicate values."""
         cells: UInt64s = np.zeros(CELLS, dtype=np.uint64)
         for rows in pieces:
             series = self._hashes[rows.series]
@@ -38,9 +38,9 @@ class Digester:
 
 
 def digest(snapshot: MeasurementSnapshot, ranges: TimeRanges, below: int | None) -> Grid | None:
-    """The grid of the rows of a snapshot, None without any.
+    """Return the digest grid of a measurement snapshot, or None if the snapshot has no rows.
 
-    The measurement keeps the digests of single blocks, and that of all rows. Raises DamagedBlock, OSError.
+    The per-block digests and the overall digest are cached on the measurement. Raises DamagedBlock or OSError.
     """
     scan, measurement = snapshot.scan, snapshot.measurement
     hashes = snapshot.hashes()
@@ -64,7 +64,7 @@ def digest(snapshot: MeasurementSnapshot, ranges: TimeRanges, below: int | None)
             portions = (portion for part in scan.select(None, [number]) for portion in scan.portions(part))
             cells += digester.sums(map(scan.reader.rows, portions))
     for window in scan.windows(scan.overlapping()):
-        # A value was counted once for each block that has it; it counts once, and only that of the highest version.
+        # Each value was added once per block that contains it. Replace these with the highest version only.
         each = [scan.reader.rows(part) for part in window]
         cells -= digester.sums(each)
         if below is not None:
@@ -77,20 +77,20 @@ def digest(snapshot: MeasurementSnapshot, ranges: TimeRanges, below: int | None)
 
 
 def digest_since(snapshot: MeasurementSnapshot, ranges: TimeRanges, since: int, coordinator: int) -> Grid | None:
-    """The grid of the rows of versions from ``since`` on, chosen as by ``Rows.since``; None without any.
+    """Return the digest grid of the rows selected by ``Rows.since``, or None if there are no such rows.
 
-    Blocks that have only older rows are not read. Raises DamagedBlock, OSError.
+    Blocks that contain only older versions are not read. Raises DamagedBlock or OSError.
     """
     rows = snapshot.scan.read_all(None, snapshot.sources_since(since))
     cells = Digester(snapshot.hashes(), ranges, None).sums(piece.since(since, coordinator) for piece in rows)
     return Grid.of(snapshot.scan.series.measurement, cells) if cells.any() else None
 
 
-# --- digests of single blocks
+# --- per-block digests
 
 
 def _block_cells(snapshot: MeasurementSnapshot, number: int, hashes: UInt64s, ranges: TimeRanges) -> UInt64s:
-    """uint64[CELLS] of all rows of a block; computed once for the same ranges and tombstones."""
+    """Return the digest cells of a block, cached for as long as the time ranges and tombstones are unchanged."""
     scan, known_sums = snapshot.scan, snapshot.measurement.sums
     source = scan.reader.sources[number]
     hiding = tuple(
@@ -102,7 +102,7 @@ def _block_cells(snapshot: MeasurementSnapshot, number: int, hashes: UInt64s, ra
     found = known_sums.get(source.block)
     if found is not None and found.made_of == made_of:
         return found.grid.cells
-    # The bytes first: damage that happens in between shows when the rows are read.
+    # Hash the file first, so that corruption occurring in between is detected when the rows are read.
     file_digest = b"" if hiding else _file_digest(source.block, scan.reader.types)
     cells = Digester(hashes, ranges, None).sums(scan.read_source(number))
     known_sums[source.block] = BlockSums(made_of, Grid.of(scan.series.measurement, cells), file_digest)
@@ -110,7 +110,7 @@ def _block_cells(snapshot: MeasurementSnapshot, number: int, hashes: UInt64s, ra
 
 
 def _file_digest(block: Block, types: Mapping[str, FieldType]) -> bytes:
-    """Digest of the bytes of a segment of which all fields count; empty for any other block."""
+    """Return the file hash of a segment whose field types all match ``types``, or b"" for any other block."""
     if not isinstance(block, Segment) or any(types.get(key) is not kind for key, kind in block.fields.items()):
         return b""
     return digest_of_file(block.path)
@@ -119,9 +119,11 @@ def _file_digest(block: Block, types: Mapping[str, FieldType]) -> bytes:
 def sums_of_new_file(
     measurement: Measurement, blocks: Sequence[Block], segment: Segment, numbers: Int64s, rows: Rows
 ) -> BlockSums | None:
-    """Digests of a segment that was just flushed, without reading it; None where no replica compares the measurement.
+    """Compute the digests of a newly flushed segment without decoding the file.
 
-    Made of those of the flushed ``blocks``, or of the ``rows``; ``numbers``: of the series that ``rows.series`` counts.
+    The result is derived from the digests of the flushed ``blocks`` if possible, and otherwise from ``rows``, whose
+    ``series`` column indexes the series IDs in ``numbers``. Returns None if the measurement is not being compared with
+    a replica.
     """
     ranges = measurement.ranges
     if ranges is None or not measurement.counts_entirely(segment, ()):
@@ -135,10 +137,10 @@ def sums_of_new_file(
 
 
 def sums_of_parts(measurement: Measurement, parts: Sequence[Block], result: Segment) -> BlockSums | None:
-    """Digest of the rows of a segment that was made of other blocks, as the sum of theirs; None where that is wrong.
+    """Return a segment's digest as the sum of the digests of its input blocks, or None if that is invalid.
 
-    It is right when the segment has each of their rows unchanged: as many rows, and no two of one series and time. The
-    digest of the file's bytes is left empty.
+    The sum is valid only if the segment contains every input row unchanged and has no duplicate (series, time) keys.
+    The file hash in the result is left empty.
     """
     if measurement.ranges is None or not result.unique or sum(part.rows for part in parts) != result.rows:
         return None
@@ -153,14 +155,14 @@ def sums_of_parts(measurement: Measurement, parts: Sequence[Block], result: Segm
         if any(result.fields.get(key) is not kind for key, kind in part.fields.items()):
             return None
         if isinstance(part, Segment) and not sums.file_digest:
-            # A field of it may have been left out of the sum.
+            # One of the segment's fields may have been excluded from its sum.
             return None
         cells += sums.grid.cells
     return BlockSums(made_of, Grid.of(result.measurement, cells))
 
 
 def reusable_sums(measurement: Measurement, segment: Segment) -> FileSums | None:
-    """Digests of a segment that a replica which copies the file may use instead of reading its rows; None without."""
+    """Return the digests that a replica can reuse after copying the segment file, or None if unavailable."""
     sums = measurement.sums.get(segment)
     if sums is None or not sums.file_digest or sums.made_of[1] or not measurement.counts_entirely(segment, ()):
         return None
