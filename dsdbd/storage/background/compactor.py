@@ -109,7 +109,7 @@ class Compactor:
         except CompactionStopped:
             return
         except Exception as error:  # one failing shard must not stop compaction of the other shards
-            self.failures[shard.shard_id] = f"files of shard {shard.shard_id} cannot be merged: {error}"
+            self.failures[shard.shard_id] = f"cannot compact shard {shard.shard_id}: {error}"
             if not self._closing.wait(_RETRY_S) and not shard.dropped:
                 self.wake(shard)
             return

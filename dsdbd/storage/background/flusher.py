@@ -232,7 +232,7 @@ class Flusher:
                 self._free_when_full[shard.shard_id] = space_of(self._data_dir).free
             reason = str(error) or type(error).__name__
             self.failures[shard.shard_id] = (
-                f"{self._data_dir} is full" if is_full else f"shard {shard.shard_id} cannot be written out: {reason}"
+                f"{self._data_dir} is full" if is_full else f"cannot flush shard {shard.shard_id}: {reason}"
             )
             return False
         self.remove(shard.shard_id)

@@ -273,7 +273,7 @@ def decode_tombstones(data: bytes) -> tuple[Tombstone, ...]:
     try:
         content = decode_json(data, _File)
         if content.format != _FORMAT:
-            raise CorruptData(f"it has format {content.format}; this version reads {_FORMAT}")
+            raise CorruptData(f"unsupported tombstone format {content.format}; this version reads format {_FORMAT}")
         return tuple(
             Tombstone(
                 one.measurement,
@@ -323,4 +323,4 @@ def _from_wire(wire: Any) -> TagPredicate:
             return AllOf(tuple(map(_from_wire, parts)))
         case ["any", *parts]:
             return AnyOf(tuple(map(_from_wire, parts)))
-    raise CorruptData(f"it holds a predicate that is none: {wire!r:.80}")
+    raise CorruptData(f"invalid tag predicate in tombstone: {wire!r:.80}")

@@ -175,7 +175,7 @@ class _Source:
 
     def last_key(self) -> tuple[int, int]:
         """Return the series rank and timestamp of the last buffered row."""
-        assert self.rows is not None, "asked of sources with rows"
+        assert self.rows is not None, "the source must have buffered rows"
         return int(self.rows.series[-1]), int(self.rows.time_ns[-1])
 
     def take(self, below: tuple[int, int] | None) -> MemoryBlock | None:
