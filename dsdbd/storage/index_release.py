@@ -1,4 +1,4 @@
-"""IndexRelease: frees the memory of series that were deleted or are not being written."""
+"""Frees the index memory of series that were deleted or are no longer being written."""
 
 from __future__ import annotations
 
@@ -19,22 +19,22 @@ _ROUND_S = 1.0
 _ACTIVE_S = 120.0
 """A shard is inactive after this long without a write, which is longer than the interval of most agents."""
 _SUPERSEDED_S = 10.0
-"""A shard is also inactive when other shards of its retention policy were written this much later."""
+"""A shard is also inactive if another shard of its retention policy was last written this many seconds later."""
 _MIN_RESIDENCE_S = 10.0
 """A shard that a query has loaded is kept at least this long, unless the index exceeds its limit."""
 _MIN_CATALOG_BYTES = 1 << 20
-"""Smaller catalogs are rebuilt only when memory is short."""
+"""Catalogs below this size are rebuilt only under memory pressure."""
 _UNUSED_FRACTION, _UNUSED_FRACTION_IF_SHORT = 0.5, 0.1
-"""A catalog is rebuilt when this fraction of it is unused."""
+"""A catalog is rebuilt when this fraction of it is unused. The second value applies under memory pressure."""
 _SERIES_PER_FIELD = 4
 """A field takes about as much memory as this many series."""
 _COUNT_PAUSE_FACTOR, _COUNT_PAUSE_FACTOR_IF_SHORT = 200, 10
-"""The unused series of a catalog are counted again after this multiple of the CPU time of the last count."""
+"""The unused series of a catalog are recounted after a delay of this multiple of the previous count's CPU time."""
 _COLLECT_INTERVAL_S = 10.0
 
 
 class _Count(NamedTuple):
-    """The last count of the unused part of a catalog. ``basis`` changes when more series can be unused."""
+    """The last count of a catalog's unused series. ``basis`` changes when more series may have become unused."""
 
     basis: object
     unused_fraction: float
@@ -43,7 +43,7 @@ class _Count(NamedTuple):
 
 
 def active_shards(shards: Sequence[Shard], now_s: float) -> set[Shard]:
-    """Return the shards that are being written."""
+    """Return the shards that are actively receiving writes."""
     newest_s: dict[tuple[str, str], float] = {}
     recent = [shard for shard in shards if now_s - shard.written_s < _ACTIVE_S]
     for shard in recent:
@@ -53,21 +53,20 @@ def active_shards(shards: Sequence[Shard], now_s: float) -> set[Shard]:
 
 
 class IndexRelease:
-    """Moves shards to new catalogs, so that their old catalogs become garbage. ``run`` is a thread of the store.
+    """Background task that moves shards to new catalogs so that the old catalogs can be garbage collected.
 
-    A catalog is rebuilt when deletes or dropped shards have left much of it unused. When memory is short, inactive
-    shards are also unloaded; the next read loads them again.
+    A catalog is rebuilt when deletes or dropped shards have left much of it unused. Under memory pressure, inactive
+    shards are also unloaded until the next read.
 
     Attributes:
-        releases: How often shards were moved to a new catalog.
-        failure: Why the last round failed, or an empty string.
-
+        releases: The number of times that shards were moved to a new catalog.
+        failure: The error message of the last round, or an empty string.
     """
 
     def __init__(
         self, shards: Callable[[], Sequence[Shard]], memory: SeriesMemory, move: Callable[[Sequence[Shard], bool], None]
     ) -> None:
-        """``move`` moves shards to one new catalog; its second argument is whether new shards should join them."""
+        """Create the task. ``move(shards, takes_new_shards)`` must move the shards to one new catalog."""
         self.releases = 0
         self.failure = ""
         self._shards = shards
@@ -79,16 +78,16 @@ class IndexRelease:
         self._running = threading.Lock()
 
     def stop(self) -> None:
-        """Make ``run`` return soon."""
+        """Ask ``run`` to return as soon as possible."""
         self._closing.set()
 
     def run(self) -> None:
-        """Release memory once a second, until ``stop``."""
+        """Release unused index memory once a second until ``stop`` is called."""
         while not self._closing.wait(_ROUND_S):
             self.run_once()
 
     def run_once(self) -> None:
-        """Run one round, and decide whether the index is full."""
+        """Release unused index memory once, and update whether the series index is full."""
         with self._running:
             shards = self._shards()
             active = active_shards(shards, time.monotonic())
@@ -109,9 +108,9 @@ class IndexRelease:
                 shard.state.generations.remove()
 
     def _release_group(self, shards: Sequence[Shard], active: set[Shard]) -> bool:
-        """Release what the shards of one catalog do not need. Return whether nothing is left to release."""
+        """Release the unused memory of shards that share a catalog. Return True if nothing is left to release."""
         for shard in active.intersection(shards):
-            # A series that is only in files would otherwise look like a new one.
+            # Otherwise, a series that exists only on disk would be counted as new.
             shard.state.number_all_series(self._closing.is_set)
         catalog, is_short = shards[0].state.catalog, self._memory.is_short
         if is_short:
@@ -130,16 +129,16 @@ class IndexRelease:
             return True
         for shard in shards:
             if shard.tombstone_count:
-                # A series is numbered again as long as a file has one of its rows.
+                # A deleted series would be indexed again as long as a file still contains its rows.
                 shard.flush()
                 shard.purge(time.time_ns(), Throttle(lambda _: None, self._closing.is_set))
         old_id = catalog.id
-        del catalog  # it must be freed before the new one is filled
+        del catalog  # the old catalog must be freed before the new one is filled
         self._move_to_new_catalog(shards, takes_new_shards=True)
         for shard in active.intersection(shards):
             shard.state.number_all_series(self._closing.is_set)
         for group in _by_catalog(shards):
-            # What is still unused cannot be released, for example because the disk has no room to rewrite a file.
+            # Any remaining unused series cannot be released, for example if the disk is too full to rewrite a file.
             if group[0].state.catalog not in self._counts:
                 self._counts[group[0].state.catalog] = _Count(_basis(group), 0.0, time.monotonic(), 0.0)
         return not any(shard.state.catalog.id == old_id for shard in shards)
@@ -156,7 +155,7 @@ class IndexRelease:
         self._memory.measure()
 
     def _unused_fraction(self, catalog: SeriesCatalog, shards: Sequence[Shard], *, is_short: bool) -> float | None:
-        """Return the fraction of a catalog that the shards do not use, or None if it is too early to count again."""
+        """Return the fraction of a catalog that the shards do not use, or None if it is too early to recount."""
         basis, last = _basis(shards), self._counts.get(catalog)
         if last is not None:
             if last.basis == basis:
@@ -174,7 +173,7 @@ class IndexRelease:
         return unused_fraction
 
     def _collect_garbage(self, shards: Sequence[Shard]) -> None:
-        """Free old catalogs that only reference cycles keep alive, such as the traceback of a failed query."""
+        """Free old catalogs that are kept alive only by reference cycles, such as a failed query's traceback."""
         retired_bytes = self._memory.measure() - sum(map(_size_bytes, _by_catalog(shards)))
         if retired_bytes > _MIN_CATALOG_BYTES and time.monotonic() - self._collected_s > _COLLECT_INTERVAL_S:
             self._collected_s = time.monotonic()
@@ -193,5 +192,5 @@ def _by_catalog(shards: Sequence[Shard]) -> list[list[Shard]]:
 
 
 def _size_bytes(shards: Sequence[Shard]) -> int:
-    """Return the memory of shards that share a catalog, including the catalog."""
+    """Return the memory used by shards that share a catalog, including the catalog itself."""
     return shards[0].state.catalog.meter.size_bytes + sum(shard.state.meter.size_bytes for shard in shards)

@@ -46,7 +46,10 @@ _EARLY_DIVISOR = 8
 """Under memory pressure, the head size limit is divided by this number. Flushing less would only create tiny files."""
 _QUIET_S = 5.0
 _QUIET_BYTES = 16 << 20
-"""So many bytes in shards without a write for ``_QUIET_S`` are flushed: the import is over, and a stop may follow."""
+"""Shards without a write for ``_QUIET_S`` are flushed once their heads exceed this total size.
+
+An import has probably finished, and a shutdown may follow.
+"""
 
 
 def shards_to_flush(

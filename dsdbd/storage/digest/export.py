@@ -1,4 +1,4 @@
-"""Prepares rows for another replica: selects them, and cuts them into batches of points. Pure, vectorised."""
+"""Selects rows for export to another replica and splits them into batches of points."""
 
 from __future__ import annotations
 
@@ -17,14 +17,17 @@ from dsdbd.storage.measurement.head_table import types_of
 
 PIECE_BYTES = 1 << 20
 _ROW_BYTES = 20
-"""Series, time and version."""
+"""Bytes per exported row for the series, timestamp and version."""
 
 
 class ExportFilter:
-    """Selects the rows to export: those of some cells of the digest grid (None: of all).
+    """Selects the rows to export to another replica. A criterion that is None does not restrict the rows.
 
-    ``below``: only versions lower than this (None: any). ``since``: only versions not lower than this (None: any), and
-    of them only those that one ``coordinator`` gave (0: any).
+    Args:
+        cells: The digest grid cells to export.
+        below: Export only rows with a lower version.
+        since: Export only rows with at least this version.
+        coordinator: If nonzero and ``since`` is set, export only rows written through this coordinator.
     """
 
     def __init__(
@@ -48,23 +51,23 @@ class ExportFilter:
 
     @property
     def min_ns(self) -> int:
-        """No selected row is earlier."""
+        """A lower bound on the timestamps of the selected rows."""
         return min((low for low, _ in self._spans), default=0)
 
     @property
     def max_ns(self) -> int:
-        """No selected row is later; less than ``min_ns`` where no row can be selected."""
+        """An upper bound on the timestamps of the selected rows; less than ``min_ns`` if the selection is empty."""
         return max((high for _, high in self._spans), default=-1)
 
     def series(self, hashes: UInt64s) -> Bools | None:
-        """Which series may have selected rows, given their hashes; None for all."""
+        """Return a mask of the series that may have selected rows, given their hashes, or None for all series."""
         if self._cells is None:
             return None
         some: Bools = np.logical_or.reduce(self._cells.reshape(-1, SERIES_BUCKETS), axis=0)
         return some[series_buckets(hashes)]
 
     def rows(self, rows: Rows, hashes: UInt64s) -> Rows:
-        """The selected ones of some rows; ``hashes``: of all series, by number."""
+        """Return the rows that pass the filter. ``hashes`` holds the hash of each series, indexed by ID."""
         if self._since is not None:
             rows = rows.since(self._since, self._coordinator)
         if self._below is not None:
@@ -77,7 +80,7 @@ class ExportFilter:
 
 
 def export_pieces(measurement: str, keys: KeyColumn, found: Iterable[Rows]) -> Iterator[Points]:
-    """The rows, in their order, as points of about PIECE_BYTES each; ``keys``: of all series, by number."""
+    """Yield the rows in order as batches of about ``PIECE_BYTES``. ``keys`` maps series IDs to keys."""
     waiting: list[Rows] = []
     size_bytes = 0
     for rows in found:
@@ -92,7 +95,7 @@ def export_pieces(measurement: str, keys: KeyColumn, found: Iterable[Rows]) -> I
 
 
 def _cut(measurement: str, keys: KeyColumn, rows: Rows) -> Iterator[Points]:
-    """Cut rows into pieces, each with only the series and fields of its rows."""
+    """Split rows into size-limited batches, each listing only the series and fields that it uses."""
     fixed = _ROW_BYTES + 8 * len(rows.fields)
     sizes = np.full(len(rows), fixed, dtype=np.int64)
     for column in rows.fields.values():

@@ -1,4 +1,4 @@
-"""Digests of all small measurements of a shard at once: one by one these take a hundred times as long."""
+"""Computes the digests of a shard's small measurements in one pass, about 100 times faster than individually."""
 
 from __future__ import annotations
 
@@ -26,14 +26,18 @@ from dsdbd.storage.measurement.column_names import series_keys
 
 _TEXT = TYPES.index(FieldType.STRING)
 _GRID_BYTES = 900
-"""The memory of the grid of a measurement with one series."""
+"""Approximate memory used by the digest grid of a single-series measurement."""
 
 
 class SmallDigests(msgspec.Struct, frozen=True):
-    """Grids of the small measurements of a shard; ``apart``: the measurements that are not among them.
+    """Cached digest grids of the small measurements in a shard.
 
-    ``changes``: the shard's count at that time. ``newest``: no value has a greater version. ``min_ns``, ``max_ns``: no
-    value is earlier or later.
+    Attributes:
+        changes: The shard's change counter when the grids were computed.
+        newest: An upper bound on the versions of the values.
+        min_ns: A lower bound on their timestamps.
+        max_ns: An upper bound on their timestamps.
+        apart: The measurements that are excluded from ``grids`` and must be digested separately.
     """
 
     changes: int
@@ -49,14 +53,14 @@ class SmallDigests(msgspec.Struct, frozen=True):
         return _GRID_BYTES * len(self.grids)
 
     def answers(self, changes: int, ranges: TimeRanges, min_ns: int, max_ns: int, below: int | None) -> bool:
-        """Whether these are also the grids of values within inclusive times with versions below ``below``."""
+        """Return True if the cached grids are valid for the given shard state, time range and version limit."""
         all_times = min_ns <= self.min_ns and self.max_ns <= max_ns
         all_versions = below is None or self.newest < below
         return self.changes == changes and self.ranges == ranges and all_times and all_versions
 
 
 def grids_of(values: ValueTable, ranges: TimeRanges, catalog: SeriesCatalog) -> dict[str, Grid]:
-    """The grid of each measurement; ``values``: in order."""
+    """Return the digest grid of each measurement in a sorted value table."""
     if not len(values):
         return {}
     starts = values.starts()
@@ -88,7 +92,7 @@ def grids_of(values: ValueTable, ranges: TimeRanges, catalog: SeriesCatalog) -> 
 
 
 def _words(values: ValueTable) -> UInt64s:
-    """The bits of each value, of a text its hash."""
+    """Return the 64-bit representation of each value, using a hash for strings."""
     words: UInt64s = values.words.view(np.uint64).copy()
     if len(values.texts):
         texts = np.flatnonzero(type_codes(values.fields) == _TEXT)

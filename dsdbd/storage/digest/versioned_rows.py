@@ -1,7 +1,7 @@
-"""Rows of a measurement with their versions, as replicas compare and exchange them.
+"""Reads the rows of a measurement with their versions, for comparison and exchange between replicas.
 
-Of every (series, time, field) the value of the highest version, unless it is deleted. Rows of different versions stay
-apart, because a value of a version in between may still arrive.
+For each (series, time, field), the value with the highest version is returned unless it is deleted. Rows with different
+versions are not merged, because a write with an intermediate version may still arrive.
 """
 
 from __future__ import annotations
@@ -33,22 +33,22 @@ from dsdbd.storage.scan.run_selection import (
 from dsdbd.storage.segment.reader import Segment
 
 _PIECE_CELLS = 2 << 20
-"""About so many values, times and versions are read at once: fewer rows where there are many fields."""
+"""Approximate number of cells (values, timestamps and versions) read per batch. Wider rows make shorter batches."""
 _PIECE_ROWS = 65_536
 _TEXT_ROWS = 16_384
 _LEAST_ROWS = 1_024
 
 
 def limits_for(fields: int) -> Limits:
-    """Sizes of the pieces in which rows are read, given the number of their fields."""
+    """Return the batch size limits for reading rows that have the given number of fields."""
     rows = max(_LEAST_ROWS, min(_PIECE_ROWS, _PIECE_CELLS // (fields + 3)))
     return Limits(rows, min(rows, _TEXT_ROWS), rows // 4)
 
 
 class VersionedScan(msgspec.Struct, frozen=True):
-    """Reads rows of all series of a measurement; a series' position is its number.
+    """A scan of all series of a measurement that preserves row versions. Series positions equal series IDs.
 
-    Every method may raise DamagedBlock and OSError.
+    Every method may raise DamagedBlock or OSError.
     """
 
     series: SeriesSet
@@ -56,9 +56,10 @@ class VersionedScan(msgspec.Struct, frozen=True):
     reader: BlockReader
 
     def select(self, chosen: Bools | None = None, sources: Sequence[int] | None = None) -> list[RunSelection]:
-        """Rows within the times of the scan; None stands for all series, and for all sources.
+        """Return the runs that overlap the scan's time range.
 
-        ``chosen``: by series number whether its rows are wanted.
+        ``chosen`` is a mask of the series to read, indexed by ID, and ``sources`` lists the blocks to read. None
+        selects all series or all blocks.
         """
         found = []
         for number in range(len(self.reader.sources)) if sources is None else sources:
@@ -72,12 +73,12 @@ class VersionedScan(msgspec.Struct, frozen=True):
         return self.reader.narrow(found, self.reader.min_ns, self.reader.max_ns)
 
     def windows(self, parts: Sequence[RunSelection]) -> Iterator[Sequence[RunSelection]]:
-        """The rows in windows that share no series and time, each small enough to be read at once."""
+        """Yield the selected rows in windows that fit in one batch and never split a (series, time) key."""
         for group in series_groups([part for part in parts if len(part)], len(self.series), self.reader.piece_rows):
             yield from self.reader.windows(group, self.reader.piece_rows)
 
     def overlapping(self) -> list[RunSelection]:
-        """The rows of whose series and time another block may have a row too."""
+        """Return the row ranges whose series and timestamps may also occur in another block."""
         parts = self.select()
         if len(parts) < 2:
             return []
@@ -88,7 +89,7 @@ class VersionedScan(msgspec.Struct, frozen=True):
         return self.reader.narrow([part.where(mixed[part.position]) for part in parts], low, high)
 
     def read_all(self, chosen: Bools | None = None, sources: Sequence[int] | None = None) -> Iterator[Rows]:
-        """The rows of ``select`` in pieces; each value once."""
+        """Yield the rows chosen by ``select`` in batches, with overwritten values removed."""
         parts = self.select(chosen, sources)
         overlapping = overlapping_series(parts, len(self.series))
         if overlapping is not None:
@@ -100,17 +101,17 @@ class VersionedScan(msgspec.Struct, frozen=True):
                 yield self.reader.rows(portion)
 
     def portions(self, part: RunSelection) -> list[RunSelection]:
-        """A part in pieces that are small enough to be read at once."""
+        """Split a run selection into batches that are small enough for a single read."""
         return divide(part, self.reader.piece_rows, self.reader.sources[part.source].block.portions)
 
     def fold(self, rows: Sequence[Rows]) -> Rows:
-        """Rows of several blocks, oldest first, merged as one block would store them."""
+        """Merge and deduplicate rows from several blocks, given oldest first, into their stored form."""
         present = {key for one in rows for key in one.fields}
         types = {key: self.reader.types[key] for key in self.reader.types if key in present}
         return fold_for_storage(sort_rows(concat_rows(rows, types)))
 
     def read_source(self, number: int) -> Iterator[Rows]:
-        """All rows of a source that are not deleted; a segment is read without filling the column cache."""
+        """Yield the non-deleted rows of one block. Segments are read without filling the column cache."""
         source = self.reader.sources[number]
         block = source.block
         if not isinstance(block, Segment):
@@ -129,10 +130,14 @@ class VersionedScan(msgspec.Struct, frozen=True):
 
 
 class MeasurementSnapshot(msgspec.Struct, frozen=True):
-    """Rows of a measurement at one time; ``scan`` reads them.
+    """A point-in-time view of the rows of a measurement.
 
-    ``changed``: the measurement's count of changes at that time, or an earlier one. ``tombstones``: all of the
-    measurement. ``deletions``: those that hide rows, by series number. ``is_whole``: no row of that time is missing.
+    Attributes:
+        changed: The measurement's change counter, read no later than the snapshot was taken.
+        scan: The reader for the rows.
+        tombstones: All tombstones of the measurement.
+        deletions: The masks of the tombstones that hide rows, indexed by series ID.
+        is_whole: Whether the snapshot includes every row that existed when it was taken.
     """
 
     measurement: Measurement
@@ -143,7 +148,7 @@ class MeasurementSnapshot(msgspec.Struct, frozen=True):
     is_whole: bool = True
 
     def with_deletions(self) -> MeasurementSnapshot:
-        """The same snapshot without the rows that its tombstones hide."""
+        """Return a copy of the snapshot that excludes the rows deleted by its tombstones."""
         scan = self.scan
         every = np.arange(len(scan.series), dtype=np.int64)
         select, times = self.measurement.index.select, (scan.reader.min_ns, scan.reader.max_ns)
@@ -154,17 +159,20 @@ class MeasurementSnapshot(msgspec.Struct, frozen=True):
         return replace(self, scan=replace(scan, reader=reader), deletions=masks)
 
     def sources_since(self, version: int) -> list[int]:
-        """Numbers of the sources that may hold a row of that version or a newer one. Raises DamagedBlock, OSError."""
+        """Return the indexes of the blocks that may contain rows with at least ``version``.
+
+        Raises DamagedBlock or OSError.
+        """
         sources = self.scan.reader.sources
         return [number for number, source in enumerate(sources) if newest_version(source.block) >= version]
 
     def hashes(self) -> UInt64s:
-        """Hash of every series, by number."""
+        """Return the hash of each series, indexed by series ID."""
         return self.measurement.index.hashes(len(self.scan.series))
 
 
 def newest_version(block: Block) -> int:
-    """A version that no row of the block exceeds. Raises DamagedBlock, OSError."""
+    """Return an upper bound on the row versions in a block. Raises DamagedBlock or OSError."""
     if not isinstance(block, Segment):
         versions = block.versions(np.zeros(1, dtype=np.int64), np.array([block.rows], dtype=np.int64))
         return int(versions.max())

@@ -1,4 +1,4 @@
-"""Memory accounting for series indexes, and the limit that their key caches share."""
+"""Memory accounting for series indexes, and the shared size limit of their key caches."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from collections.abc import Sequence
 
 _DEFAULT_CACHE_BYTES = 40 << 20
 _CACHE_ENTRY_BYTES = 130
-"""The dictionary slot, the header of the key, and the series number."""
+"""Overhead per cache entry: the dictionary slot, the key's object header and the series ID."""
 _MISSES_PER_CLEAR = 4
-"""Full caches are cleared once this many times their size did not fit, so that old keys make room for current ones."""
+"""Full caches are cleared once rejected keys total this multiple of the size limit, so that stale keys are replaced."""
 
 
 class Meter:
-    """The estimated memory of a structure. ``parent``: the meter of a larger structure that contains it."""
+    """Tracks the estimated memory usage of a structure. Changes propagate to the ``parent`` meter, if any."""
 
     __slots__ = ("__weakref__", "_parent", "size_bytes")
 
@@ -22,16 +22,16 @@ class Meter:
         self._parent = parent
 
     def add(self, size_bytes: int) -> None:
-        """Record that the structure has grown, or shrunk."""
+        """Adjust the recorded memory usage by ``size_bytes``, which may be negative."""
         self.size_bytes += size_bytes
         if self._parent is not None:
             self._parent.add(size_bytes)
 
 
 class KeyCaches:
-    """Limits the total size of many dictionaries that map series keys to series numbers. Thread-safe.
+    """Limits the total size of the dictionaries that cache series IDs by series key. Thread-safe.
 
-    The owner of a dictionary reads it directly, and fills it only through ``add``.
+    The owner of a dictionary reads it directly, but must insert only through ``add``.
     """
 
     def __init__(self, max_bytes: int = _DEFAULT_CACHE_BYTES) -> None:
@@ -42,7 +42,7 @@ class KeyCaches:
         self._lock = threading.RLock()
 
     def add(self, cache: dict[bytes, int], keys: Sequence[bytes], numbers: Sequence[int]) -> None:
-        """Add keys to a cache if they fit."""
+        """Add keys and their series IDs to a cache, unless that would exceed the shared size limit."""
         size_bytes = sum(map(len, keys)) + _CACHE_ENTRY_BYTES * len(keys)
         with self._lock:
             if self.size_bytes + size_bytes > self._max_bytes:

@@ -1,4 +1,4 @@
-"""BulkTags: tag columns of many series, such as those of a segment, prepared for an index."""
+"""Prepares the tag columns of many series, such as a segment's, for bulk insertion into an index."""
 
 from __future__ import annotations
 
@@ -18,10 +18,13 @@ from dsdbd.storage.index.tag_values import ValueDictionary
 
 
 class BulkTags:
-    """Tag columns whose series are added to an index in steps; their values are checked and added only once.
+    """Tag columns whose series are indexed in batches. Each distinct tag value is processed only once.
 
-    ``prefix``: the measurement, escaped as in series keys. ``names``: tag keys, ascending. ``has_backslashes``: a value
-    with a backslash may read differently in a series key; then the key decides.
+    Attributes:
+        prefix: The measurement name, escaped as in a series key.
+        names: The tag keys, ascending.
+        has_backslashes: Whether any name or value contains a backslash. Such a value may parse differently from a
+            series key, in which case the key is authoritative.
     """
 
     def __init__(self, measurement: str, prefix: str, tags: Mapping[str, TagColumn]) -> None:
@@ -36,18 +39,18 @@ class BulkTags:
         self._codes: dict[str, Int32s] = {}
 
     def codes(self, start: int) -> dict[str, Int32s]:
-        """Codes of the series of the step that begins at ``start``."""
+        """Return the value codes of each tag for the batch of series that starts at index ``start``."""
         return {name: column.codes[start : start + STEP] for name, column in self._tags.items()}
 
     def keys(self, columns: Mapping[str, Int32s], count: int) -> list[bytes]:
-        """Series keys of ``count`` series that have these tags."""
+        """Build the keys of ``count`` series from the value codes of their tags."""
         parts = [(self._values[name], codes, name in self._escapes) for name, codes in columns.items()]
         built = join_keys(self.prefix, literals(self.prefix, list(columns)), parts, count)
         keys: list[bytes] = built.cast(pa.large_binary()).to_pylist()
         return keys
 
     def add_values(self, name: str, codes: Int32s, dictionary: ValueDictionary) -> Int32s:
-        """Codes in ``dictionary`` for some codes of a tag; values are added to it when a step first has them."""
+        """Translate a tag's value codes to codes in ``dictionary``, adding each value on first use."""
         mapping = self._codes.get(name)
         if mapping is None:
             mapping = self._codes[name] = np.full(len(self._values[name]), -1, dtype=np.int32)

@@ -1,4 +1,4 @@
-"""Content of a series index as columns, which readers use without a lock while one thread adds series."""
+"""Columnar storage of a series index, which can be read without a lock while one thread adds series."""
 
 from __future__ import annotations
 
@@ -19,19 +19,20 @@ from dsdbd.storage.index.series_table import SeriesTable
 from dsdbd.storage.index.tag_values import ValueDictionary
 
 _FEW = 16
-"""Up to so many keys are sorted as Python bytes."""
+"""Up to this many series keys are sorted directly as Python bytes."""
 _SMALL_GROUP = 32
-"""Of so few series with the same tag keys the keys are built one by one: Arrow's calls would take longer."""
+"""If tables average fewer series than this, keys are built one at a time to avoid Arrow's per-call overhead."""
 _SERIES_BYTES, _CODE_BYTES = 40, 4
-"""Memory of a series (its place, hashes and slots), and of each of its tags."""
+"""Memory used per series (location, hashes and hash slots) and per tag of a series."""
 _TABLE_BYTES, _COLUMN_BYTES, _DICTIONARY_BYTES, _VERBATIM_BYTES = 1_000, 350, 1_000, 150
-"""Memory of the Python objects around an empty table, column and dictionary, and around a verbatim key."""
+"""Python object overhead of an empty table, a column, a dictionary and a verbatim key."""
 
 
 class SeriesColumns:
-    """Shapes, tag values, and the place of every series number; a series is in them before its number is given out.
+    """The series tables and tag dictionaries of an index, and the table and row of each series ID.
 
-    ``verbatim``: keys that codes would not reproduce exactly, by series number.
+    A series is fully stored before its ID is returned. ``verbatim`` holds, by series ID, the keys that cannot be
+    rebuilt exactly from their codes.
     """
 
     def __init__(self, hash_of: Callable[[Any], int], meter: Meter) -> None:
@@ -50,14 +51,14 @@ class SeriesColumns:
 
     @property
     def size_bytes(self) -> int:
-        """Memory of all columns."""
+        """The total memory used by the columns, in bytes."""
         tables = sum(table.size_bytes for table in self.tables)
         values = sum(dictionary.size_bytes for dictionary in self.dictionaries.values())
         verbatim = sum(len(key) + _VERBATIM_BYTES for key in self.verbatim.values())
         return tables + values + self.table_of.size_bytes + self.row_of.size_bytes + verbatim
 
     def table_id(self, prefix: str, names: tuple[str, ...]) -> int:
-        """Number of a table, which is created when it is new."""
+        """Return the ID of the table for a measurement prefix and tag keys, creating the table if needed."""
         found = self._ids.get((prefix, names))
         if found is None:
             for name in names:
@@ -73,7 +74,7 @@ class SeriesColumns:
         return found
 
     def append(self, table_id: int, codes: Sequence[Int32s], count: int) -> Int64s:
-        """Add ``count`` series of a table, given by their codes; returns their numbers."""
+        """Append ``count`` series to a table, given their tag value codes, and return their IDs."""
         table = self.tables[table_id]
         for column, values in zip(table.codes, codes, strict=True):
             column.extend(values)
@@ -86,7 +87,7 @@ class SeriesColumns:
         return np.arange(first, first + count, dtype=np.int64)
 
     def append_one(self, table_id: int, codes: Sequence[int], key: bytes) -> int:
-        """Add one series, given its key too; returns its number."""
+        """Append one series, given its tag value codes and its key, and return its ID."""
         table = self.tables[table_id]
         for column, value in zip(table.codes, codes, strict=True):
             column.append(value)
@@ -101,15 +102,15 @@ class SeriesColumns:
         return number
 
     def names(self) -> list[str]:
-        """Tag keys of all series."""
+        """Return the tag keys that occur in any series."""
         return list(self._by_name)
 
     def with_name(self, name: str) -> list[int]:
-        """Numbers of the tables that have a tag key."""
+        """Return the IDs of the tables that have the tag key ``name``."""
         return self._by_name.get(name, [])
 
     def groups(self, numbers: Int64s) -> list[TableRows]:
-        """Group series by their tables."""
+        """Group series IDs by the table that stores them."""
         everything = np.arange(len(numbers), dtype=np.int64)
         rows = self.row_of.view()[numbers]
         if len(self.tables) == 1:
@@ -124,12 +125,12 @@ class SeriesColumns:
 
 
 def _are_small(groups: Sequence[TableRows], count: int) -> bool:
-    """Whether ``count`` series have so many different tag keys that work for each group takes longest."""
+    """Return True if the series are spread over so many tables that per-table overhead would dominate."""
     return len(groups) > 1 and count < _SMALL_GROUP * len(groups)
 
 
 class Keys(KeyColumn):
-    """Keys of all series by number, built on demand."""
+    """The series keys of an index, indexed by series ID and built on demand."""
 
     def __init__(self, columns: SeriesColumns) -> None:
         self._columns = columns
@@ -138,7 +139,7 @@ class Keys(KeyColumn):
         return len(self._columns)
 
     def key(self, number: int) -> bytes:
-        """One key."""
+        """Return the key of the series with the given ID."""
         verbatim = self._columns.verbatim.get(number)
         if verbatim is not None:
             return verbatim
@@ -151,12 +152,12 @@ class Keys(KeyColumn):
             yield from self.array(numbers).cast(pa.large_binary()).to_pylist()
 
     def array(self, numbers: Int64s) -> Any:
-        """Keys of some series as an Arrow ``large_string`` array."""
+        """Return the keys of the given series as an Arrow ``large_string`` array."""
         pieces = [self._piece(numbers[at : at + 4 * STEP]) for at in range(0, len(numbers), 4 * STEP)]
         return pa.concat_arrays(pieces or [pa.array([], pa.large_string())])
 
     def in_order(self, numbers: Int64s) -> Int64s:
-        """The same numbers ordered by their keys."""
+        """Return the series IDs sorted by series key."""
         if len(numbers) <= _FEW:
             return np.array(sorted(numbers.tolist(), key=self.key), dtype=np.int64)
         groups = self._columns.groups(numbers)
@@ -183,7 +184,7 @@ class Keys(KeyColumn):
 
 
 class ParsedSeries(Sequence[Series]):
-    """All series by number, parsed from their keys."""
+    """A sequence of ``Series`` objects, indexed by series ID and parsed from the keys on access."""
 
     def __init__(self, keys: Keys) -> None:
         self._keys = keys
@@ -202,7 +203,7 @@ class ParsedSeries(Sequence[Series]):
 
 
 class Tags(TagColumns):
-    """Tags of some series; a column is gathered at its first use."""
+    """The tag columns of a set of series. Each column is materialized on first access."""
 
     def __init__(self, columns: SeriesColumns, numbers: Int64s) -> None:
         self._columns = columns
@@ -225,7 +226,7 @@ class Tags(TagColumns):
             raise KeyError(name)
         found = self._found.get(name)
         if found is None:
-            # The codes first: a value is in the dictionary before its code is in the column.
+            # Read the codes first: a value is added to the dictionary before its code is added to the column.
             codes = self._codes(name)
             found = self._found[name] = TagColumn(codes, self._columns.dictionaries[name].texts())
         return found
@@ -245,7 +246,7 @@ class Tags(TagColumns):
         return codes
 
     def present(self, name: str) -> TagColumn:
-        """One tag, only of the series that have it."""
+        """Return the column of a tag, restricted to the series that have the tag."""
         if len(self._columns.tables) == 1:
             return self[name]
         codes = [found for _, found in self._codes_by_group(name)]

@@ -1,4 +1,4 @@
-"""Growing array and hash table in NumPy: no Python object per entry, and no step that takes long."""
+"""A growable array and a hash table built on NumPy, with no per-entry Python objects and no long pauses."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ import numpy.typing as npt
 from dsdbd.model.columns import Bools, Int32s, Int64s
 
 STEP = 1 << 14
-"""Entries per step, so that the interpreter lock is never held for more than a few milliseconds."""
+"""Entries processed per batch, so that the GIL is never held for more than a few milliseconds."""
 _FIRST_SLOTS = 16
 _FULL = 0.6
-"""Share of used slots at which the table doubles; with linear probing a look-up then takes two steps on average."""
+"""Load factor at which the table doubles. With linear probing, a lookup then takes about two probes."""
 
 
 class GrowingArray:
-    """An append-only array. One thread appends, any thread reads: the content of a ``view`` never changes."""
+    """An append-only array with one writer and any number of readers. An existing ``view`` never changes."""
 
     __slots__ = ("_buffer", "count")
 
@@ -26,12 +26,12 @@ class GrowingArray:
         self.count = 0
 
     def view(self) -> npt.NDArray[Any]:
-        """All entries, without a copy."""
-        count = self.count  # before the buffer: a later buffer holds these entries too
+        """Return a zero-copy view of the current entries."""
+        count = self.count  # read before the buffer: any newer buffer also holds these entries
         return self._buffer[:count]
 
     def extend(self, values: npt.NDArray[Any]) -> None:
-        """Append entries."""
+        """Append an array of entries, growing the buffer if necessary."""
         end = self.count + len(values)
         self._reserve(end)
         self._buffer[self.count : end] = values
@@ -45,22 +45,22 @@ class GrowingArray:
 
     def _reserve(self, needed: int) -> None:
         if needed > len(self._buffer):
-            # Reserved space takes no memory until it is written: the system maps pages at their first use.
+            # Spare capacity uses no physical memory, because the OS maps pages on first write.
             larger = np.empty(max(needed, len(self._buffer) * 3 // 2), dtype=self._buffer.dtype)
             larger[: self.count] = self._buffer[: self.count]
             self._buffer = larger
 
     @property
     def size_bytes(self) -> int:
-        """Memory of the entries."""
+        """The memory used by the entries, in bytes, excluding spare capacity."""
         return self.count * self._buffer.itemsize
 
 
 class HashTable:
-    """Finds ids 0, 1, 2 … by 64-bit hashes: open addressing with linear probing.
+    """Maps 64-bit hashes to sequential IDs, using open addressing with linear probing.
 
-    The table stores only hashes. So the caller must compare the entry of a found id with the wanted one. When two ids
-    have the same hash, only the first is placed; the caller keeps the others in a dict of its own.
+    The table stores only hashes, so the caller must verify that a returned ID has the expected key. If two IDs have the
+    same hash, only the first is inserted, and the caller must track the collision separately.
     """
 
     def __init__(self) -> None:
@@ -73,11 +73,11 @@ class HashTable:
 
     @property
     def size_bytes(self) -> int:
-        """Memory of hashes and slots."""
+        """The memory used by the hashes and slots, in bytes."""
         return self._hashes.size_bytes + self._slots.nbytes
 
     def find(self, hashes: Int64s) -> Int32s:
-        """The placed id of each hash, -1 where there is none."""
+        """Return the ID of each hash, or -1 for a hash that is not in the table."""
         slots = self._slots
         mask = len(slots) - 1
         at = hashes & mask
@@ -96,7 +96,7 @@ class HashTable:
         return ids
 
     def find_one(self, value: int) -> int:
-        """The placed id of a hash, -1 when there is none."""
+        """Return the ID of a hash, or -1 if the hash is not in the table."""
         slots = self._slots
         stored = self._hashes.view()
         mask = len(slots) - 1
@@ -108,9 +108,9 @@ class HashTable:
         return found
 
     def add(self, hashes: Int64s, taken: Bools | None = None) -> Int64s:
-        """Give the next ids to some hashes; returns the positions of those that were not placed.
+        """Assign the next IDs to ``hashes`` and return the positions of those that collided with another hash.
 
-        ``taken``: which hashes have an id already, for a caller that has called ``find``.
+        A caller that has already called ``find`` can pass ``taken``, a mask of the hashes already in the table.
         """
         first = len(self)
         taken = self.find(hashes) >= 0 if taken is None else taken.copy()
@@ -129,7 +129,7 @@ class HashTable:
         return positions
 
     def add_one(self, value: int) -> bool:
-        """Give the next id to a hash; False when it was not placed."""
+        """Assign the next ID to a hash. Return False if the hash collided and was not inserted."""
         if len(self) + 1 > len(self._slots) * _FULL:
             return not len(self.add(np.array([value], dtype=np.int64)))
         slots = self._slots
@@ -154,7 +154,7 @@ class HashTable:
         hashes = self._hashes.view()
         for start in range(0, len(hashes), STEP):
             _place(slots, hashes, _all_but(start, min(start + STEP, len(hashes)), self._unplaced))
-        self._slots = slots  # readers see the old table or the new one
+        self._slots = slots  # atomic swap: readers see either the old table or the new table
 
 
 def _all_but(start: int, stop: int, left_out: set[int]) -> Int32s:
@@ -167,6 +167,6 @@ def _place(slots: Int32s, hashes: Int64s, ids: Int32s) -> None:
     at = hashes[ids] & mask
     while len(ids):
         free = slots[at] < 0
-        slots[at[free]] = ids[free]  # of several ids for one slot the last one wins
+        slots[at[free]] = ids[free]  # if several IDs compete for a slot, the last one wins
         lost: Bools = slots[at] != ids
         ids, at = ids[lost], at[lost] + 1 & mask

@@ -1,4 +1,4 @@
-"""Orders series by their keys without building the keys, from the codes of their tags."""
+"""Sorts series by key using their tag value codes, without building the keys."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from dsdbd.storage.index.series_table import SeriesTable
 from dsdbd.storage.index.tag_values import key_parts, large_text
 
 _WORD = 1 << 62
-"""Ranks of several tags are packed into one integer that stays below this."""
+"""The ranks of several tags are packed into one integer, which must remain below this limit."""
 
 
 class TableRows(msgspec.Struct, frozen=True):
-    """Series of one table among some series: int64[n] positions among these, and rows in the table."""
+    """The members of a series list that belong to one table: their list ``positions`` and table ``rows``."""
 
     table: SeriesTable
     positions: Int64s
@@ -26,14 +26,14 @@ class TableRows(msgspec.Struct, frozen=True):
 
 
 def can_order(groups: Sequence[TableRows]) -> bool:
-    """Whether the order of values gives the order of keys, which it does unless values have backslashes."""
+    """Return True if ``key_order`` applies: the tables share a prefix and no tag value has a backslash."""
     return not any(dictionary.has_backslash for group in groups for dictionary in group.table.dictionaries) and (
         len({group.table.prefix for group in groups}) <= 1
     )
 
 
 def key_order(groups: Sequence[TableRows], count: int) -> Int64s:
-    """Positions of ``count`` series in the order of their keys; needs ``can_order``."""
+    """Return the permutation that sorts ``count`` series by key. Requires ``can_order(groups)``."""
     words: list[Int64s] = []
     size = _WORD
     for place in range(max((len(group.table.names) for group in groups), default=0)):
@@ -56,7 +56,7 @@ def key_order(groups: Sequence[TableRows], count: int) -> Int64s:
 
 
 def _ranks_of_one(group: TableRows, place: int, count: int) -> tuple[Int64s, int]:
-    """Rank of each series' value of a tag, and the number of ranks, where all series are of one table."""
+    """Return each series' rank by one tag's value, and the number of ranks, for series of a single table."""
     dictionary = group.table.dictionaries[place]
     codes = group.table.codes[place].view()[group.rows]
     last = place == len(group.table.names) - 1
@@ -74,7 +74,7 @@ def _ranks_of_one(group: TableRows, place: int, count: int) -> tuple[Int64s, int
 
 
 def _ranks_of_many(groups: Sequence[TableRows], place: int, count: int) -> tuple[Int64s, int]:
-    """As ``_ranks_of_one`` for series of several tables; 0 for those without a tag at this place, which come first."""
+    """Rank the series of several tables by their tag at ``place``. Series without such a tag get rank 0."""
     texts, denses = [], []
     for group in groups:
         dictionary = group.table.dictionaries[place]
@@ -99,7 +99,7 @@ def _ranks_of_many(groups: Sequence[TableRows], place: int, count: int) -> tuple
 
 
 def _used(codes: Int32s, size: int) -> tuple[Int64s, Int64s]:
-    """The distinct codes, ascending, and for each entry the position of its code among them."""
+    """Return the sorted distinct codes and, for each input code, its index among them."""
     marks = np.zeros(size, dtype=np.bool_)
     marks[codes] = True
     used = np.flatnonzero(marks)

@@ -1,4 +1,4 @@
-"""Parses many series keys at once into columns of tag values, and checks the result byte by byte."""
+"""Bulk parser that converts series keys to tag value columns and verifies the result by rebuilding the keys."""
 
 from __future__ import annotations
 
@@ -19,19 +19,21 @@ from dsdbd.model.series import Series, parse_key
 from dsdbd.storage.index.series_table import join_keys, literals
 
 _WORTHWHILE = 32
-"""Fewer keys with the same tags are left to be parsed one by one."""
+"""Minimum number of keys with the same tag keys for bulk parsing. Smaller groups are parsed individually."""
 _VALUES = re.compile(rb"=[^,]*")
 _STAND_INS = ((",", "\x01"), ("=", "\x02"), (" ", "\x03"))
-"""Characters that stand for escaped ones while keys are split. A key that has one itself comes out changed."""
+"""Placeholders for escaped characters while keys are split. A key that already contains one fails verification."""
 _PARSING = pcsv.ParseOptions(quote_char=False, escape_char=False, double_quote=False, ignore_empty_lines=False)
 
 
 class ParsedKeys(msgspec.Struct, frozen=True):
-    """Parsed keys with the same measurement and tag keys.
+    """Parsed series keys that share a measurement and a set of tag keys.
 
-    ``prefix``: the escaped measurement. ``names``: tag keys, ascending. ``positions``: int64[n], of the keys in the
-    list that was parsed. ``columns``: per tag its values, an Arrow ``large_string`` array, and int32[n] codes, the
-    positions in it.
+    Attributes:
+        prefix: The escaped measurement name.
+        names: The tag keys, ascending.
+        positions: int64[n], the position of each key in the input list.
+        columns: For each tag, an Arrow ``large_string`` array of values and int32[n] codes that index it.
     """
 
     prefix: str
@@ -41,7 +43,7 @@ class ParsedKeys(msgspec.Struct, frozen=True):
 
 
 def parse_uniform(keys: Sequence[bytes]) -> Iterator[ParsedKeys]:
-    """Parse keys in groups with the same tag keys; keys of small groups are left out."""
+    """Parse series keys in groups that share their tag keys. Keys in small groups are skipped."""
     # Without backslashes a key can be split at any comma.
     plain = list(map(_without_escapes, keys)) if b"\\" in b"".join(keys) else keys
     rest = list(range(len(keys)))
@@ -68,9 +70,10 @@ def _without_escapes(key: bytes) -> bytes:
 
 
 def _parse(all_keys: Sequence[bytes], plain: Sequence[bytes], positions: list[int]) -> ParsedKeys | None:
-    """Parse those of the keys at some positions that have the tag keys of the first; None when it has unusual ones.
+    """Parse the keys at ``positions`` that have the same tag keys as the first of them.
 
-    ``plain``: the keys with stand-ins for escaped characters; the same object where there are none.
+    ``plain`` holds the keys with placeholders for escaped characters, and is ``all_keys`` itself if there are no
+    escapes. Returns None if the keys are not suitable for bulk parsing.
     """
     keys = all_keys if len(positions) == len(all_keys) else [all_keys[position] for position in positions]
     try:
@@ -85,7 +88,7 @@ def _parse(all_keys: Sequence[bytes], plain: Sequence[bytes], positions: list[in
     if columns is None or any(pc.any(pc.equal(values, "")).as_py() for values, _ in columns):
         return None
     prefix = Series(first.measurement, ()).key().decode()
-    # Keys are built again from the values: those that come out equal were parsed rightly.
+    # Rebuild the keys from the parsed values: a key was parsed correctly if it is reproduced exactly.
     if plain is not all_keys:
         columns = [(_with_escaped(values), codes) for values, codes in columns]
     checked = [(values, codes, plain is not all_keys or b" " in data) for values, codes in columns]
@@ -101,14 +104,14 @@ def _parse(all_keys: Sequence[bytes], plain: Sequence[bytes], positions: list[in
 
 
 def _with_escaped(values: Any) -> Any:
-    """Tag values with the characters that stand-ins stand for."""
+    """Replace the placeholders in tag values with the original characters."""
     for character, stand_in in _STAND_INS:
         values = pc.replace_substring(values, stand_in, character)
     return values
 
 
 def _read_values(data: bytes, count: int, tags: int) -> list[tuple[Any, Int32s]] | None:
-    """Values and codes of ``measurement,name=value,name=value`` lines; None where they differ in their tags."""
+    """Parse ``measurement,name=value,...`` lines into (values, codes) per tag, or return None if irregular."""
     data = data.replace(b"=", b",")
     titles = [f"{'value' if place and place % 2 == 0 else 'other'}{place}" for place in range(2 * tags + 1)]
     wanted = titles[2::2]

@@ -1,7 +1,7 @@
-"""Cache of series numbers by the encoded key lists of logged batches, for the replay of the log.
+"""Cache that speeds up WAL replay by mapping a batch's encoded list of series keys to series IDs.
 
-A client that writes the same series again sends the same list of keys again: a replay recognises the bytes of the list
-and need not look up its keys one by one.
+Clients usually write the same list of series repeatedly. Replay recognises the encoded list and skips the per-key
+lookups.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ _DIGEST_BYTES = 16
 
 
 class KnownKeys:
-    """Series numbers of key lists by shard, measurement and a digest of the list's bytes.
+    """LRU cache of series IDs, keyed by shard, measurement and the digest of an encoded key list.
 
-    For one thread; another one may call ``has`` and read ``expects_new``: whether the last unknown list was one of new
-    series, so that the next probably is too.
+    Only one thread may modify the cache, but another may call ``has`` and read ``expects_new``. That flag is True if
+    the last uncached list contained only new series, which makes the same likely for the next list.
     """
 
     def __init__(self, max_bytes: int) -> None:
@@ -34,11 +34,11 @@ class KnownKeys:
         self._numbers: OrderedDict[tuple[int, str, bytes], Int32s] = OrderedDict()
 
     def has(self, place: tuple[int, str, bytes]) -> bool:
-        """Whether the numbers of a list are cached."""
+        """Return True if the series IDs of the key list are cached."""
         return place in self._numbers
 
     def find(self, place: tuple[int, str, bytes]) -> Int64s | None:
-        """Numbers of a list, int64[n]; None when they are not cached."""
+        """Return the series IDs of a key list as int64[n], or None if they are not cached."""
         found = self._numbers.get(place)
         if found is None:
             return None
@@ -46,7 +46,7 @@ class KnownKeys:
         return found.astype(np.int64)
 
     def add(self, place: tuple[int, str, bytes], numbers: Int64s) -> None:
-        """Cache the numbers of a list."""
+        """Cache the series IDs of a key list, evicting the least recently used lists if necessary."""
         self._numbers[place] = cached = numbers.astype(np.int32)
         self._bytes += cached.nbytes
         while self._bytes > self._max_bytes:
@@ -54,9 +54,9 @@ class KnownKeys:
 
 
 class EncodedKeys(Sequence[bytes]):
-    """n series keys as MessagePack, decoded at their first use, which may raise CorruptData.
+    """A MessagePack-encoded list of series keys that is decoded lazily. Decoding may raise CorruptData.
 
-    ``shard_id``, ``measurement``: of the series. All lists of a replay share ``cache``.
+    ``shard_id`` and ``measurement`` identify where the series belong. All lists in one WAL replay share ``cache``.
     """
 
     __slots__ = ("_cache", "_count", "_encoded", "_parsed", "_place")
@@ -95,14 +95,14 @@ class EncodedKeys(Sequence[bytes]):
             self._parsed = keys, list(parse_uniform(keys))
 
     def parsed(self) -> tuple[list[bytes], list[ParsedKeys] | None]:
-        """The keys, and the result of ``parse_uniform`` if they were parsed ahead of time."""
+        """Return the keys, and the result of ``parse_uniform`` if they were parsed in advance (otherwise None)."""
         return (self.keys(), None) if self._parsed is None else self._parsed
 
     def numbers(self) -> Int64s | None:
-        """Cached numbers of the series; None without."""
+        """Return the cached series IDs for these keys, or None if they are not cached."""
         return self._cache.find(self._place)
 
     def cache_numbers(self, numbers: Int64s, *, new: bool) -> None:
-        """Cache the numbers of the series; ``new``: all series are new."""
+        """Cache the series IDs for these keys. ``new`` indicates that all of the series were new."""
         self._cache.add(self._place, numbers)
         self._cache.expects_new = new

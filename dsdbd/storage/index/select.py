@@ -1,4 +1,4 @@
-"""Selects series by a tag predicate: compares each distinct value once, and series by their codes."""
+"""Evaluates tag predicates by testing each distinct tag value once and then selecting series by value code."""
 
 from __future__ import annotations
 
@@ -13,16 +13,19 @@ from dsdbd.storage.index.series_table import SeriesTable
 
 _STEP = 1 << 20
 _MANY = 8
-"""More values than this of one tag are found in one pass over its codes."""
+"""If an OR lists more values than this for one tag, all of them are matched in a single pass."""
 _FEW_ROWS = 4_096
-"""For up to so many series one pass for all values is quicker than one for each."""
+"""For tables with up to this many series, one pass for all values is faster than one pass per value."""
 _MAX_LITERAL_CHARS = 1_000
-"""Patterns up to this length are cached, and those that only list strings are looked up without RE2."""
+"""Patterns up to this length are cached, and matched without RE2 if they are only a list of literals."""
 _NONE: Int64s = np.empty(0, dtype=np.int64)
 
 
 def select_rows(table: SeriesTable, predicate: TagPredicate, count: int, within: Int64s | None = None) -> Int64s | None:
-    """Matching rows among the first ``count`` of a table, ascending; None for all. ``within``: only these rows."""
+    """Return the ascending indexes of the matching rows among a table's first ``count``, or None if all match.
+
+    If ``within`` is given, only those rows are considered.
+    """
     if isinstance(predicate, TagEquals):
         return _equal(table, predicate.key, predicate.value, predicate.negated, count, within)
     if isinstance(predicate, TagMatches):
@@ -58,11 +61,11 @@ def _matching(table: SeriesTable, predicate: TagMatches, count: int, within: Int
 
 
 def _order(table: SeriesTable, predicate: TagPredicate) -> int:
-    """Sort key of the parts of AND: equality of the tag with the most values first, it leaves the fewest series."""
+    """Return the evaluation order of an AND operand. Equality on a high-cardinality tag comes first."""
     if isinstance(predicate, TagEquals):
         place = table.places.get(predicate.key)
         if place is None or not predicate.value:
-            return -(1 << 40)  # decided without comparing any series
+            return -(1 << 40)  # decided without examining any series
         return 1 if predicate.negated else -len(table.dictionaries[place])
     if isinstance(predicate, AllOf):
         return min((_order(table, part) for part in predicate.parts), default=0)
@@ -117,7 +120,7 @@ def _union(found: list[Int64s], count: int) -> Int64s:
 def _with_code(
     table: SeriesTable, place: int, code: int, negated: bool, count: int, within: Int64s | None
 ) -> Int64s | None:
-    """Rows with a code, or without it if ``negated``; the code is -1 for a value that no series has."""
+    """Return the rows that have ``code`` (or do not, if ``negated``). Code -1 denotes an unknown value."""
     if code < 0:
         return within if negated else _NONE
     if within is None and not negated:
@@ -132,7 +135,7 @@ def _with_code(
 def _with_codes(
     table: SeriesTable, place: int, marked_codes: Bools, count: int, within: Int64s | None
 ) -> Int64s | None:
-    """Rows whose code is marked in ``marked_codes``; codes beyond its end are not marked."""
+    """Return the rows whose code is set in ``marked_codes``. Codes beyond the mask are treated as unset."""
     marked = np.flatnonzero(marked_codes)
     if len(marked) == 0:
         return _NONE

@@ -1,6 +1,6 @@
-"""SeriesIndex: numbers the series of one measurement, and finds them by key or by tags.
+"""Assigns IDs to the series of one measurement and finds series by key or by tag.
 
-A series is stored as one code per tag; its key is built from the codes on demand.
+A series is stored as one dictionary code per tag, and its key is rebuilt from the codes on demand.
 """
 
 from __future__ import annotations
@@ -31,19 +31,21 @@ from dsdbd.storage.index.select import select_rows
 Numbers = Int64s
 
 _EMPTY_BYTES = 2_500
-"""Memory of an index without series."""
+"""Memory used by an empty index."""
 _FEW = 16
-"""Up to so many series are handled one by one, without columns."""
+"""Up to this many series are processed individually instead of with vectorised operations."""
 
 
 class SeriesIndex:
-    """Series of one measurement, numbered from 0 in order of arrival. A series keeps its number.
+    """The series of one measurement, with stable IDs assigned from 0 in order of arrival.
 
-    Any thread may call every method. A thread that adds series waits for others that do; one that reads waits for
-    nobody, and sees every series that was added before the call.
+    All methods are thread-safe. Writers are serialized. Readers do not block, and see every series that was added
+    before the call.
 
-    ``hash_of`` is replaced in tests only, to test different keys with equal hashes. ``meter`` gets the memory of the
-    index. ``key_caches`` limits the cache of the keys that are written often.
+    Args:
+        hash_of: The hash function, which tests replace to force collisions.
+        meter: Accounts for the memory used by the index.
+        key_caches: Limits the size of the cache of recently written keys.
     """
 
     def __init__(
@@ -66,19 +68,19 @@ class SeriesIndex:
         return len(self._columns)
 
     def size_bytes(self) -> int:
-        """Memory of the index with its cache of keys."""
+        """Return the memory used by the index and its key cache, in bytes."""
         cached = len(self._cache) * (160 + len(next(iter(self._cache), b"")))
         return self._columns.size_bytes + self._table.size_bytes + cached
 
     # --- adding
 
     def number(self, key: bytes) -> int:
-        """Number of a series, which is added when it is new; raises CorruptData for bytes that are no series key."""
+        """Return the ID of a series, adding the series if new. Raises CorruptData if ``key`` is invalid."""
         found = self._cache.get(key)
         return int(self.numbers((key,))[0]) if found is None else found
 
     def numbers(self, keys: Iterable[bytes]) -> Numbers:
-        """Numbers of several series, in their order; raises CorruptData as ``number`` does."""
+        """Return the ID of each series key, adding new series. Raises CorruptData if a key is invalid."""
         if isinstance(keys, EncodedKeys):
             known = keys.numbers()
             return self._numbers_of_encoded(keys) if known is None else known
@@ -98,7 +100,7 @@ class SeriesIndex:
         return found
 
     def find(self, keys: Sequence[bytes]) -> Numbers:
-        """Numbers of at most STEP series, -1 for unknown ones."""
+        """Return the IDs of up to ``STEP`` series keys, with -1 for unknown series."""
         numbers = np.fromiter(map(self._cache.get, keys, repeat(-1)), dtype=np.int64, count=len(keys))
         missing = np.flatnonzero(numbers < 0)
         if len(missing):
@@ -108,7 +110,7 @@ class SeriesIndex:
         return numbers
 
     def _find(self, keys: list[bytes]) -> tuple[Numbers, Int64s, Bools]:
-        """Numbers of keys, -1 for unknown ones, their hashes, and whether a series has the same hash."""
+        """Return the IDs of the keys (-1 if unknown), their hashes, and a mask of the hashes already in use."""
         hashes = np.fromiter(map(self._hash_of, keys), dtype=np.int64, count=len(keys))
         numbers = self._table.find(hashes).astype(np.int64)
         taken: Bools = numbers >= 0
@@ -122,7 +124,7 @@ class SeriesIndex:
         return numbers, hashes, taken
 
     def _numbers_of_encoded(self, encoded: EncodedKeys) -> Numbers:
-        """Numbers of the keys of a logged batch; if all are new, the result of parsing them ahead is used."""
+        """Return the series IDs for a WAL batch, reusing the pre-parsed keys if all of the series are new."""
         keys, groups = encoded.parsed()
         hashes = np.fromiter(map(self._hash_of, keys), dtype=np.int64, count=len(keys))
         with self._adding:
@@ -133,7 +135,7 @@ class SeriesIndex:
         return numbers
 
     def _resolve(self, keys: list[bytes]) -> Numbers:
-        """Numbers of keys that are not in the cache; new series are added."""
+        """Return the IDs of uncached series keys, adding the series that are new."""
         if len(keys) <= _FEW:
             return np.fromiter(map(self._resolve_one, keys), dtype=np.int64, count=len(keys))
         numbers, hashes, taken = self._find(keys)
@@ -160,7 +162,11 @@ class SeriesIndex:
     def _add(
         self, keys: list[bytes], hashes: Int64s, taken: Bools, groups: Sequence[ParsedKeys] | None = None
     ) -> Numbers:
-        """Add distinct new keys; ``taken``: which hashes another key has. ``groups``: result of ``parse_uniform``."""
+        """Add distinct new series keys and return their IDs.
+
+        ``taken`` marks the hashes that are already used by another key. ``groups`` is the result of ``parse_uniform``,
+        if available.
+        """
         numbers = np.full(len(keys), -1, dtype=np.int64)
         in_order = np.sort(hashes)
         known = None if bool((in_order[1:] == in_order[:-1]).any()) else taken
@@ -178,7 +184,7 @@ class SeriesIndex:
 
     def _add_one(self, key: bytes) -> int:
         tags = parse_key(key).tags
-        first_of = dict(tags[::-1])  # when a tag is there twice, the first counts
+        first_of = dict(tags[::-1])  # if a tag key is repeated, the first value wins
         by_name = dict(sorted(first_of.items()))
         prefix = _prefix_of(key)
         table_id = self._columns.table_id(prefix, tuple(by_name))
@@ -189,13 +195,13 @@ class SeriesIndex:
         return number
 
     def _register(self, keys: list[bytes], positions: Int64s, hashes: Int64s, taken: Bools | None) -> None:
-        """Add the keys at these positions, of the series that were added last, to the hash table."""
+        """Insert the keys at ``positions``, which belong to the most recently added series, into the hash table."""
         first = len(self._table)
         for place in self._table.add(hashes[positions], None if taken is None else taken[positions]).tolist():
             self._clashing[keys[int(positions[place])]] = first + place
 
     def _intern(self, name: str, values: Any, codes: Int32s) -> Int32s:
-        """Codes of this index for codes in an Arrow array of values; adds those of the values that are in use."""
+        """Translate codes into ``values`` to this index's codes for a tag, adding only the referenced values."""
         used: Bools = np.zeros(len(values), dtype=np.bool_)
         used[codes] = True
         mapping = np.full(len(values), -1, dtype=np.int32)
@@ -205,14 +211,15 @@ class SeriesIndex:
         return mapping[codes]
 
     def numbers_of_columns(self, measurement: str, tags: Mapping[str, TagColumn]) -> Numbers:
-        """Numbers of n series given by columns of their tags, each of length n; new series are added."""
+        """Return the IDs of the series described by equal-length tag columns, adding the series that are new."""
         return np.concatenate([piece() for piece in self.steps_of_columns(measurement, tags)])
 
     def steps_of_columns(self, measurement: str, tags: Mapping[str, TagColumn]) -> Iterator[Callable[[], Numbers]]:
-        """As ``numbers_of_columns`` in steps: each call adds the next series; others may add series between the calls.
+        """Yield callables that each index the next batch of series and return their IDs.
 
-        For many series, such as those of a segment; ``values`` should be a ``StringDictionary``. Without any tag it is
-        the one series that has none. The calls must be made in order.
+        This is the incremental form of ``numbers_of_columns``, for large inputs such as a segment. The callables must
+        be called in order, and other threads may add series between calls. Each column's ``values`` should be a
+        ``StringDictionary``. An empty ``tags`` mapping denotes the single series without tags.
         """
         names = sorted(tags)
         prefix = _prefix_of(Series(measurement, ()).key())
@@ -237,7 +244,7 @@ class SeriesIndex:
         return numbers
 
     def _numbers_of_table(self, bulk: BulkTags, columns: Mapping[str, Int32s], keys: list[bytes]) -> Numbers:
-        """Numbers of series with the same tag keys, given by tag columns and by their keys."""
+        """Return the IDs of series that share their tag keys, given both their tag columns and their keys."""
         table_id = self._columns.table_id(bulk.prefix, tuple(columns))
         table = self._columns.tables[table_id]
         dictionaries = self._columns.dictionaries
@@ -259,11 +266,11 @@ class SeriesIndex:
     # --- reading
 
     def subset(self, measurement: str, numbers: Numbers) -> SeriesSet:
-        """Some series with columns of their tags, each gathered at its first use."""
+        """Return a ``SeriesSet`` of the given series IDs, whose tag columns are materialized lazily."""
         return SeriesSet(measurement, self.keys, numbers, Tags(self._columns, numbers))
 
     def tag_keys(self, numbers: Numbers) -> set[str]:
-        """Tag keys that any of some series has."""
+        """Return the union of the tag keys of the given series."""
         tables = self._columns.tables
         if len(tables) == 1:
             return set(tables[0].names) if len(numbers) else set()
@@ -271,12 +278,12 @@ class SeriesIndex:
         return {name for table_id in used for name in tables[table_id].names}
 
     def tag_key_sets(self, numbers: Numbers) -> tuple[Int32s, list[frozenset[str]]]:
-        """For each series the position of its tag keys in a list."""
+        """Return each series' index into a list of tag key sets, together with that list."""
         of_series: Int32s = self._columns.table_of.view()[numbers]
         return of_series, [frozenset(table.names) for table in self._columns.tables]
 
     def hashes(self, count: int) -> UInt64s:
-        """Hash (``model.digest``) of each of the first ``count`` series, by number."""
+        """Return the hashes (see ``model.digest``) of the first ``count`` series, indexed by ID."""
         hashes = self._hashes
         if len(hashes) < count:
             fresh = np.arange(len(hashes), count, dtype=np.int64)
@@ -286,7 +293,7 @@ class SeriesIndex:
         return hashes[:count]
 
     def select(self, predicate: TagPredicate) -> Numbers:
-        """Numbers of the matching series, ascending."""
+        """Return the IDs of the series that match a tag predicate, in ascending order."""
         if isinstance(predicate, AllOf) and not predicate.parts:
             return np.arange(len(self), dtype=np.int64)
         found = []
@@ -301,12 +308,12 @@ class SeriesIndex:
         return np.sort(np.concatenate([np.empty(0, dtype=np.int64), *found]))
 
     def in_key_order(self, numbers: Numbers) -> Numbers:
-        """The same numbers ordered by their series' keys."""
+        """Return the series IDs sorted by series key."""
         return self.keys.in_order(numbers)
 
 
 def _prefix_of(key: bytes) -> str:
-    """The escaped measurement of a key."""
+    """Return the escaped measurement name at the start of a series key."""
     at = key.find(b",")
     while at > 0 and key[at - 1 : at] == b"\\":
         at = key.find(b",", at + 1)
@@ -314,9 +321,9 @@ def _prefix_of(key: bytes) -> str:
 
 
 def hashes_of_columns(measurement: str, tags: Mapping[str, TagColumn], count: int) -> UInt64s | None:
-    """Hashes (``model.digest``) of ``count`` series given by tag columns, without adding them to an index.
+    """Return the hashes (see ``model.digest``) of series given as tag columns, without indexing them.
 
-    None where values have backslashes, so that only an index can tell the keys.
+    Returns None if a name or value contains a backslash, because only an index can determine the keys in that case.
     """
     names = sorted(tags)
     prefix = _prefix_of(Series(measurement, ()).key())
@@ -335,7 +342,7 @@ def hashes_of_columns(measurement: str, tags: Mapping[str, TagColumn], count: in
 
 
 def _by_presence(codes: Mapping[str, Int32s]) -> list[tuple[list[str], Int64s]]:
-    """Group rows by the tags that they have: names of these tags, and positions of the rows."""
+    """Group rows by which tags they have, and return the tag keys and row positions of each group."""
     names = list(codes)
     count = len(codes[names[0]])
     sparse = [name for name in names if bool((codes[name] < 0).any())]

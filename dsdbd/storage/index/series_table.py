@@ -1,4 +1,4 @@
-"""SeriesTable: all series with the same tag keys, as columns of value codes; builds their series keys."""
+"""Columnar storage for series that have the same tag keys, and construction of their series keys."""
 
 from __future__ import annotations
 
@@ -15,14 +15,17 @@ from dsdbd.storage.index.hash_table import GrowingArray
 from dsdbd.storage.index.tag_values import ValueDictionary, escaped, large_text
 
 _ZONE = 1 << 16
-"""Rows per zone: the least and greatest code of each zone are kept, so that a search can skip zones."""
+"""Rows per zone. The minimum and maximum code of each zone are stored so that searches can skip zones."""
 
 
 class SeriesTable:
-    """Series with the same measurement and tag keys; a row for each series.
+    """A table with one row for each series that has a given measurement and set of tag keys.
 
-    ``prefix``: the escaped measurement. ``names``: tag keys, ascending. ``codes``: for each tag key a column of codes
-    in its dictionary. ``numbers``: column of the series numbers.
+    Attributes:
+        prefix: The escaped measurement name.
+        names: The tag keys, ascending.
+        codes: One column of dictionary codes per tag key.
+        numbers: The column of series IDs.
     """
 
     __slots__ = ("_zones", "codes", "dictionaries", "literals", "names", "numbers", "places", "prefix")
@@ -39,11 +42,11 @@ class SeriesTable:
 
     @property
     def size_bytes(self) -> int:
-        """Memory of the columns."""
+        """The memory used by the columns, in bytes."""
         return self.numbers.size_bytes + sum(column.size_bytes for column in self.codes)
 
     def key(self, row: int) -> bytes:
-        """Key of one series."""
+        """Build the series key of one row."""
         values = [
             dictionary.text(int(column.view()[row]))
             for dictionary, column in zip(self.dictionaries, self.codes, strict=True)
@@ -53,7 +56,7 @@ class SeriesTable:
         return "".join([part for pair in zip(self.literals, values, strict=True) for part in pair]).encode()
 
     def keys(self, rows: Int64s) -> Any:
-        """Keys of some series, an Arrow ``large_string`` array."""
+        """Build the series keys of the given rows as an Arrow ``large_string`` array."""
         columns = [
             (dictionary.texts().array, column.view()[rows], dictionary.has_escapes)
             for dictionary, column in zip(self.dictionaries, self.codes, strict=True)
@@ -61,7 +64,7 @@ class SeriesTable:
         return join_keys(self.prefix, self.literals, columns, len(rows))
 
     def with_code(self, place: int, code: int, count: int) -> Int64s:
-        """Rows below ``count`` that have a code in a column, ascending."""
+        """Return the ascending indexes of the first ``count`` rows that have ``code`` in column ``place``."""
         codes = self.codes[place].view()[:count]
         if count < _ZONE:
             found_rows: Int64s = (codes == code).nonzero()[0]
@@ -76,7 +79,7 @@ class SeriesTable:
         return found[0] if len(found) == 1 else np.concatenate(found)
 
     def _zone_bounds(self, place: int, codes: Int32s) -> tuple[Int32s, Int32s]:
-        """Least and greatest code of every whole zone."""
+        """Return the minimum and maximum code of each complete zone."""
         whole = len(codes) // _ZONE
         low, high = self._zones.get(place, (codes[:0], codes[:0]))
         if len(low) < whole:
@@ -87,16 +90,16 @@ class SeriesTable:
 
 
 def literals(prefix: str, names: Sequence[str]) -> tuple[str, ...]:
-    """Texts in front of each value of a series key: ``cpu,host=``, ``,region=`` and so on."""
+    """Return the literal that precedes each tag value in a series key, such as ``cpu,host=`` and ``,region=``."""
     texts = [f",{Series('', ((name, ''),)).key().decode()[1:]}" for name in names]
     return (prefix + texts[0], *texts[1:]) if texts else ()
 
 
 def join_keys(prefix: str, before: Sequence[str], columns: Sequence[tuple[Any, Int32s, bool]], count: int) -> Any:
-    """Keys of ``count`` series, an Arrow ``large_string`` array.
+    """Build the keys of ``count`` series as an Arrow ``large_string`` array.
 
-    ``before``: the literal before each tag's value. ``columns``: the values of each tag, a code per series, and whether
-    a value may need escapes.
+    ``before`` holds the literal that precedes each tag value. For each tag, ``columns`` holds its distinct values, one
+    code per series, and whether the values may need escaping.
     """
     parts = []
     for literal, (values, codes, has_escapes) in zip(before, columns, strict=True):

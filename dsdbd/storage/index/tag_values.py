@@ -1,4 +1,4 @@
-"""ValueDictionary: the distinct values of one tag, each with a code, from 0 in order of arrival."""
+"""Dictionary encoding of tag values. Codes are assigned from 0 in order of arrival."""
 
 from __future__ import annotations
 
@@ -16,19 +16,18 @@ from dsdbd.storage.index.accounting import Meter
 from dsdbd.storage.index.hash_table import STEP, GrowingArray, HashTable
 
 _FEW = 1 << 12
-"""Up to this many values are Python strings in a dict, which takes less time to make and to ask, and more memory for
-many."""
+"""Up to this many values are stored in a Python dict, which is faster than the packed buffer but uses more memory."""
 _FEW_BYTES = 180
-"""Memory of one of these besides its text."""
+"""Memory overhead per value in the Python dict, excluding the string's characters."""
 _MANY_BYTES = 32
-"""Memory of a value in the buffer besides its text: offset, hash, slots, and rank."""
+"""Memory overhead per value in the packed buffer: offset, hash, hash slots and rank."""
 _PATTERNS_KEPT = 8
-"""Regular expressions whose matches are cached, one byte per value each, because dashboards repeat them."""
+"""Number of regular expressions whose matches are cached (one byte per value), because dashboards repeat them."""
 _NO_TEXTS = StringDictionary(pa.array([], pa.large_string()))
 
 
 class _ManyValues:
-    """Values in one buffer with a hash table, without an object for each. One thread adds values, any thread reads."""
+    """Strings packed into one buffer and indexed by a hash table. Supports one writer and many readers."""
 
     def __init__(self, hash_of: Callable[[Any], int]) -> None:
         self._hash_of = hash_of
@@ -43,22 +42,22 @@ class _ManyValues:
 
     @property
     def size_bytes(self) -> int:
-        """Memory of the values and their table."""
+        """The memory used by the values and their hash table, in bytes."""
         return self._bytes.size_bytes + self._ends.size_bytes + self._table.size_bytes
 
     def array(self) -> Any:
-        """All values as an Arrow ``large_string`` array, without a copy."""
+        """Return a zero-copy Arrow ``large_string`` array of all values."""
         ends = self._ends.view()
         buffers = [None, pa.py_buffer(ends), pa.py_buffer(self._bytes.view())]
         return pa.Array.from_buffers(pa.large_string(), len(ends) - 1, buffers)
 
     def text(self, code: int) -> str:
-        """One value."""
+        """Return the value with the given code."""
         ends = self._ends.view()
         return bytes(self._bytes.view()[ends[code] : ends[code + 1]]).decode()
 
     def code(self, text: str) -> int:
-        """Code of a value, -1 when it is unknown."""
+        """Return the code of a value, or -1 if the value is unknown."""
         code = self._table.find_one(self._hash_of(text))
         return code if code < 0 or self.text(code) == text else self._clashing.get(text, -1)
 
@@ -71,7 +70,7 @@ class _ManyValues:
             self._clashing[text] = code
 
     def add_all(self, values: Any) -> Int32s:
-        """Codes of distinct values, an Arrow ``large_string`` array; new ones are added."""
+        """Return the codes of an Arrow ``large_string`` array of distinct values, adding the new values."""
         items: list[str] = values.to_pylist()
         hashes = np.fromiter(map(self._hash_of, items), dtype=np.int64, count=len(items))
         codes = self._table.find(hashes)
@@ -95,10 +94,10 @@ class _ManyValues:
 
 
 class ValueDictionary:
-    """Values and their codes. One thread adds values, any thread reads.
+    """A two-way mapping between a tag's values and integer codes. Supports one writer and many readers.
 
-    ``few``: up to so many values are Python strings, because most tags have few, and a series may have tags that no
-    other one has.
+    Up to ``few`` values are stored as Python strings, which suits most tags, including those used by only one series.
+    Beyond that, the values move to a packed buffer.
     """
 
     def __init__(self, hash_of: Callable[[Any], int] = hash, few: int = _FEW, meter: Meter | None = None) -> None:
@@ -109,7 +108,7 @@ class ValueDictionary:
         self._codes: dict[str, int] = {}
         self._items: list[str] = []
         self._many: _ManyValues | None = None
-        """All values, when there are more than a few."""
+        """The packed buffer that holds all values once there are too many for the Python dict."""
         self._texts = _NO_TEXTS
         self._matches: dict[str, Bools] = {}
         self._ranks: dict[bool, Int32s] = {}
@@ -117,19 +116,19 @@ class ValueDictionary:
         self.has_backslash = False
 
     def __len__(self) -> int:
-        items = self._items  # first: readers see all values here, or in the buffer
+        items = self._items  # read before ``_many``: either this list or the buffer then has all values
         return len(items) if self._many is None else len(self._many)
 
     @property
     def size_bytes(self) -> int:
-        """Memory of the values and cached matches."""
+        """The memory used by the values, cached matches and cached ranks, in bytes."""
         kept = sum(matched.nbytes for matched in self._matches.values())
         kept += sum(ranks.nbytes for ranks in self._ranks.values())
         items = self._items
         return kept + (sum(map(len, items)) + len(items) * _FEW_BYTES if self._many is None else self._many.size_bytes)
 
     def texts(self) -> StringDictionary:
-        """All values by code."""
+        """Return all values, indexed by code."""
         texts = self._texts
         if len(texts) != len(self):
             items = self._items
@@ -138,17 +137,17 @@ class ValueDictionary:
         return texts
 
     def text(self, code: int) -> str:
-        """One value."""
+        """Return the value with the given code."""
         items = self._items
         return items[code] if self._many is None else self._many.text(code)
 
     def code(self, text: str) -> int:
-        """Code of a value, -1 when no series has it."""
+        """Return the code of a value, or -1 if the value is unknown."""
         codes = self._codes
         return codes.get(text, -1) if self._many is None else self._many.code(text)
 
     def add(self, text: str) -> int:
-        """Code of a value, which is added when it is new."""
+        """Return the code of a value, adding the value if it is new."""
         code = self.code(text)
         if code >= 0:
             return code
@@ -165,7 +164,7 @@ class ValueDictionary:
         return code
 
     def add_all(self, values: Any) -> Int32s:
-        """Codes of the distinct values of an Arrow ``large_string`` array without nulls; new ones are added."""
+        """Return the codes of an Arrow ``large_string`` array of distinct non-null values, adding new values."""
         codes = np.empty(len(values), dtype=np.int32)
         for start in range(0, len(values), STEP):
             part = values[start : start + STEP]
@@ -202,7 +201,7 @@ class ValueDictionary:
         return many.add_all(values)
 
     def _leave_few(self) -> _ManyValues:
-        """Put all values into a buffer; readers that have the few go on with them."""
+        """Move all values to a packed buffer. Concurrent readers continue to use the old dict and list."""
         many = _ManyValues(self._hash_of)
         if self._items:
             many.add_all(pa.array(self._items, pa.large_string()))
@@ -215,7 +214,7 @@ class ValueDictionary:
         self.has_escapes = self.has_escapes or any(special in data for special in (b",", b" ", b"="))
 
     def matching(self, pattern: str) -> Bools:
-        """bool[values]: which values match an RE2 pattern."""
+        """Return a boolean mask, indexed by code, of the values that match an RE2 pattern."""
         texts = self.texts()
         matched = self._matches.get(pattern)
         start = 0 if matched is None else len(matched)
@@ -227,7 +226,7 @@ class ValueDictionary:
         return matched[: len(texts)]
 
     def ranks(self, *, last: bool) -> Int32s:
-        """Rank of each value in the order of series keys; ``last``: as the value of the last tag of a key."""
+        """Return each value's rank in series key order. ``last`` indicates that the tag is last in the key."""
         texts = self.texts()
         ranks = self._ranks.get(last)
         if ranks is None or len(ranks) < len(texts):
@@ -239,7 +238,7 @@ class ValueDictionary:
 
 
 def string_buffers(values: Any) -> tuple[Int64s, Any]:
-    """Offsets of a string array, int64[n + 1], and its bytes; in a slice the first offset is not 0."""
+    """Return the int64[n + 1] offsets and the bytes of a string array. A slice's offsets may not start at 0."""
     _, ends, data = values.buffers()
     offsets = np.frombuffer(ends, dtype=np.int64)[values.offset : values.offset + len(values) + 1]
     if data is None:
@@ -248,17 +247,17 @@ def string_buffers(values: Any) -> tuple[Int64s, Any]:
 
 
 def escaped(values: Any) -> Any:
-    r"""Tag values as they stand in a series key: ``,``, ``=`` and space with a backslash before them."""
+    """Escape commas, equals signs and spaces in tag values with a backslash, as in a series key."""
     for special in (",", "=", " "):
         values = pc.replace_substring(values, special, "\\" + special)
     return values
 
 
 def key_parts(dictionary: ValueDictionary, values: Any, *, last: bool) -> Any:
-    """Values of a dictionary as in a series key: escaped and, unless ``last``, followed by a comma.
+    """Format tag values as in a series key: escaped and, unless ``last``, followed by a comma.
 
-    Keys with the same tag keys are ordered as the tuples of these are, as long as no value has a backslash: then none
-    of them begins another one.
+    If no value contains a backslash, no comma-terminated value is a prefix of another. Series keys with the same tag
+    keys then sort in the same order as the tuples of their formatted values.
     """
     if dictionary.has_escapes:
         values = escaped(values)
@@ -268,5 +267,5 @@ def key_parts(dictionary: ValueDictionary, values: Any, *, last: bool) -> Any:
 
 
 def large_text(text: str) -> Any:
-    """An Arrow ``large_string`` scalar."""
+    """Return ``text`` as an Arrow ``large_string`` scalar."""
     return pa.scalar(text, pa.large_string())

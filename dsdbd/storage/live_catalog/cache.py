@@ -1,4 +1,4 @@
-"""LiveCatalogs: keeps the live catalogs of recently used sets of shards current, within a memory limit."""
+"""A memory-limited cache of up-to-date live catalogs for recently queried sets of shards."""
 
 from __future__ import annotations
 
@@ -14,19 +14,18 @@ from dsdbd.storage.nonblocking import check_may_read
 from dsdbd.storage.shard.schema import ShardSchema
 
 _SHARD_BYTES, _NAME_BYTES = 500, 80
-"""The memory of a live catalog for each of its shards, and for each measurement name."""
+"""Memory used by a live catalog per shard and per measurement name."""
 
 
 class LiveCatalog(msgspec.Struct):
-    """The contents of one set of shards.
+    """The measurements, fields and series that currently have points in one set of shards.
 
     Attributes:
         key: The IDs of the shards' schemas.
         version: The schema version of the series catalog at which the contents are valid.
         names: The sorted names of the measurements that have points.
-        contents: The measurements that have been read.
-        sizes_bytes: The memory of each entry of ``contents``.
-
+        contents: The contents of the measurements that have been loaded so far.
+        sizes_bytes: The memory used by each entry of ``contents``.
     """
 
     key: tuple[int, ...]
@@ -38,7 +37,7 @@ class LiveCatalog(msgspec.Struct):
 
 
 class LiveCatalogs:
-    """The live catalogs of a store; the least recently used ones are evicted. Thread-safe."""
+    """Thread-safe LRU cache of a store's live catalogs."""
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
@@ -49,7 +48,7 @@ class LiveCatalogs:
 
     @contextlib.contextmanager
     def in_use(self) -> Iterator[None]:
-        """Mark the block in which this thread executes a SHOW statement."""
+        """Mark the current thread as executing a SHOW statement for the duration of the ``with`` block."""
         self._users.add(threading.get_ident())
         try:
             yield
@@ -57,7 +56,7 @@ class LiveCatalogs:
             self._users.discard(threading.get_ident())
 
     def is_in_use(self) -> bool:
-        """Return whether any thread is inside ``in_use``."""
+        """Return True if any thread is executing a SHOW statement."""
         return bool(self._users)
 
     def current(self, shards: Sequence[ShardSchema]) -> LiveCatalog:
@@ -76,7 +75,7 @@ class LiveCatalogs:
         check_may_read()
         names = sorted(set[str]().union(*(shard.measurements() for shard in shards)))
         with self._lock:
-            # The sizes first: an entry is added before its size.
+            # Copy the sizes first: an entry is always added before its size.
             sizes = {} if previous is None else dict(previous.sizes_bytes)
             contents = {} if previous is None else {name: previous.contents[name] for name in sizes}
             for name in () if previous is None else series_catalog.schema_changes_since(previous.version):
@@ -91,7 +90,7 @@ class LiveCatalogs:
         return catalog
 
     def account(self, catalog: LiveCatalog, name: str, size_bytes: int) -> None:
-        """Record the memory that a measurement's entry in ``catalog.contents`` has gained."""
+        """Record that a measurement's entry in ``catalog.contents`` has grown by ``size_bytes``."""
         with self._lock:
             catalog.sizes_bytes[name] = catalog.sizes_bytes.get(name, 0) + size_bytes
             catalog.size_bytes += size_bytes
@@ -100,11 +99,11 @@ class LiveCatalogs:
                 self._evict(self._max_bytes)
 
     def size_bytes(self) -> int:
-        """Return the memory of all live catalogs."""
+        """Return the memory used by all cached live catalogs, in bytes."""
         return self._size_bytes
 
     def shrink(self) -> None:
-        """Evict half of the live catalogs."""
+        """Evict the least recently used live catalogs until their memory usage is halved."""
         with self._lock:
             self._evict(self._size_bytes // 2)
 

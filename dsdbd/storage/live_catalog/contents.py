@@ -22,16 +22,15 @@ _NO_NUMBERS: Int64s = np.empty(0, np.int64)
 
 
 class MeasurementContents(msgspec.Struct):
-    """The fields and series of one measurement in a set of shards. It does not reference a shard or a catalog.
+    """The fields and series of one measurement in a set of shards. Holds no reference to a shard or catalog.
 
     Attributes:
         summary: The fields and tag keys, without extents.
-        numbers: The numbers of the series that were found without the help of ``tables``.
+        numbers: The IDs of the series that were found without reading the shards listed in ``tables``.
         tables: The positions of the shards that have dense rows or segments of the measurement, and no deletes.
-        live: Whether each series number has points. Set on first use, once all segments are in the series index.
-        tag_values: The sorted values of tag keys. Set on first use, unless there are too many.
+        live: A mask of the series IDs that have points. Set on first use, once all segments are indexed.
+        tag_values: The sorted values of each tag key. Set on first use, unless there are too many.
         series_keys: The series keys. Set on first use, unless there are too many.
-
     """
 
     summary: MeasurementSummary
@@ -86,7 +85,7 @@ def find_contents(shards: Sequence[ShardSchema], names: AbstractSet[str]) -> dic
 
 
 def _field_mask(shard: ShardSchema, names: AbstractSet[str]) -> Bools:
-    """Return whether each field number belongs to one of the measurements. The last element is False."""
+    """Return a mask of the field IDs that belong to the given measurements. The last element is False."""
     numbers = shard.state.catalog.fields
     fields = [number for name in names for number in numbers.of(name)]
     mask: Bools = np.zeros(len(numbers) * len(TYPES) + 1, np.bool_)
@@ -97,9 +96,9 @@ def _field_mask(shard: ShardSchema, names: AbstractSet[str]) -> Bools:
 def _add_tables(
     found: dict[str, _Found], shard: ShardSchema, position: int, names: AbstractSet[str]
 ) -> tuple[list[Int64s], list[int]]:
-    """Add a shard's measurements that have dense rows, segments or deletes.
+    """Add a shard's measurements that have dense rows, segments or deletes to ``found``.
 
-    Return the shard's columns of values, and the numbers of the fields whose columns must be ignored.
+    Return the column IDs of the shard's value tables, and the IDs of the fields whose columns must be ignored.
     """
     state = shard.state
     with state.lock:

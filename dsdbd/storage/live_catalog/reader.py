@@ -1,4 +1,4 @@
-"""CatalogReader: reads the names in a set of shards from their live catalog, for one SHOW statement."""
+"""Reads measurement names, fields, tags and series from the live catalog for one SHOW statement."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.state import ShardState
 
 MAX_LISTED_STRINGS = 4_096
-"""The live catalog keeps up to this many values of a tag key, or series keys of a measurement."""
+"""The live catalog caches up to this many values per tag key and series keys per measurement."""
 _MAX_PARSED_SERIES = 8
 """The keys of up to this many series are parsed, because a series index takes far more time and memory."""
 _MEASUREMENT_BYTES, _NAME_BYTES, _STRING_BYTES = 1_200, 120, 64
-"""The memory of a measurement's contents, of each field or tag key, and of a listed string besides its characters."""
+"""Memory overhead of a measurement's contents, of each field or tag key, and of each cached string."""
 _SELECTION_COST, _STRING_COST, _NAME_COST = 1_000, 10, 5
-"""Selecting series, listing a string and matching a measurement name take as long as scanning this many values."""
+"""Costs, measured in scanned values, of selecting series, listing a string and matching a measurement name."""
 
 
 class CatalogReader:
-    """A shard reader whose names come from the live catalog. Callers must not modify the results.
+    """A shard reader that serves metadata from the live catalog. Callers must not modify the results.
 
     Every method can raise OSError, Overloaded and WouldBlock.
     """
@@ -58,7 +58,7 @@ class CatalogReader:
         return self if within is self._shards else CatalogReader(within, self._catalogs)
 
     def scan(self, request: ScanRequest) -> Iterator[Piece]:
-        """Yield rows, like ``ShardSet.scan``."""
+        """Scan the underlying shards; see ``ShardSet.scan``."""
         return self._shards.scan(request)
 
     def measurements(self) -> list[str]:
@@ -96,7 +96,7 @@ class CatalogReader:
         return self._select(measurement, predicate, self._all_live(measurement))
 
     def series_between(self, measurement: str, predicate: TagPredicate, min_ns: int, max_ns: int) -> SeriesSet | None:
-        """Return the matching series with a point in an inclusive time range, or None if only a scan can tell."""
+        """Return the matching series with a point in an inclusive time range, or None if a scan is required."""
         series = self.series(measurement, predicate)
         if not len(series):
             return series
@@ -106,7 +106,7 @@ class CatalogReader:
         return self._series_catalog.entry(measurement).index.subset(measurement, series.numbers[present])
 
     def is_within(self, min_ns: int, max_ns: int) -> bool:
-        """Return whether an inclusive time range covers all of the shards."""
+        """Return True if the inclusive time range covers the entire time span of every shard."""
         return all(min_ns <= span.start_ns and span.end_ns - 1 <= max_ns for span in self._shards.spans)
 
     def tags(self, measurement: str, predicate: TagPredicate, accepts: Callable[[str], bool]) -> Iterator[SeriesSet]:
@@ -138,13 +138,14 @@ class CatalogReader:
         return entry.index.subset(measurement, numbers[live[numbers]])
 
     def _all_live(self, measurement: str) -> Bools:
-        """Return whether each series number has points, after adding the series of all segments to the index."""
+        """Return a mask of the series IDs that have points, after indexing the series of all segments."""
         return self._live(measurement, None)
 
     def _live(self, measurement: str, pinned: list[tuple[ShardState, Segment]] | None) -> Bools:
-        """Return whether each series number has points.
+        """Return a mask of the series IDs that have points.
 
-        Segments that are not in the index yet are pinned and appended to ``pinned``, or indexed if that is None.
+        Segments that are not indexed yet are pinned and appended to ``pinned``, or are indexed now if ``pinned`` is
+        None.
         """
         contents = self._contents(measurement)
         if contents.live is not None:
@@ -167,10 +168,10 @@ class CatalogReader:
             self._catalogs.account(self._catalog, measurement, live.nbytes)
         return live
 
-    # --- lists without a condition
+    # --- unfiltered listings
 
     def listed_tag_values(self, names: Iterable[str], accepts: Callable[[str], bool]) -> dict[str, dict[str, Any]]:
-        """Return the values of the accepted tag keys for those loaded measurements that have all of them listed."""
+        """Return the values of the accepted tag keys, for the loaded measurements that have all of them cached."""
         contents, listed = self._catalog.contents, {}
         for name in names:
             one, values = contents[name], {}
@@ -184,9 +185,9 @@ class CatalogReader:
         return listed
 
     def read_tag_values(self, measurement: str, accepts: Callable[[str], bool]) -> Iterator[dict[str, Any]]:
-        """Yield the values of the accepted tag keys in parts that can overlap, and list the keys that have few values.
+        """Yield the values of the accepted tag keys in possibly overlapping parts, and cache small value sets.
 
-        The values are distinct within a part. They are a list, or an Arrow array if there are many.
+        Within a part, the values of a key are distinct. They are a list, or an Arrow array if there are many.
         """
         contents = self._contents(measurement)
         known, tags = contents.tag_values, contents.summary.tags
@@ -212,7 +213,10 @@ class CatalogReader:
             yield {key: part.present(key).distinct() for key in part.tags if accepts(key)}
 
     def series_keys(self, measurement: str, limit: int) -> Any:
-        """Return a measurement's series keys as a list or an Arrow array; at least the first ``limit``, or all if 0."""
+        """Return a measurement's series keys as a list or an Arrow array.
+
+        The result includes at least the first ``limit`` keys, or all keys if ``limit`` is 0.
+        """
         contents = self._contents(measurement)
         if contents.series_keys is None:
             check_may_read()
@@ -225,7 +229,7 @@ class CatalogReader:
         return contents.series_keys
 
     def _few_numbers(self, measurement: str) -> Int64s | None:
-        """Return the series numbers of a measurement that has very few series and no segment to read."""
+        """Return the series IDs of a measurement that has very few series and no unindexed segment, or None."""
         contents = self._contents(measurement)
         if len(self._series_catalog.entry(measurement)) > _MAX_PARSED_SERIES or any(
             self._schemas[position].state.has_unnumbered_series(measurement) for position in contents.tables

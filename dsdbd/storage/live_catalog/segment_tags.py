@@ -22,7 +22,7 @@ from dsdbd.storage.shard.state import ShardState
 def read_matching(
     state: ShardState, segment: Segment, predicate: TagPredicate, keys: Collection[str]
 ) -> SeriesSet | None:
-    """Return the matching series of a pinned segment, with the given tags and without series keys or numbers.
+    """Return the matching series of a pinned segment, with the given tags but without series keys or IDs.
 
     Return None if the segment is corrupt, in which case it is quarantined, or if the shard was removed. Raises OSError.
     """
@@ -54,7 +54,7 @@ def _keys_of(predicate: TagPredicate) -> Iterator[str]:
 
 
 def _matches(predicate: TagPredicate, tags: Mapping[str, TagColumn], count: int) -> Bools:
-    """Evaluate a predicate for each series. An absent tag is the empty string."""
+    """Evaluate a tag predicate for each series, treating an absent tag as the empty string."""
     if not isinstance(predicate, TagEquals | TagMatches):
         is_all = isinstance(predicate, AllOf)
         mask: Bools = np.full(count, is_all)

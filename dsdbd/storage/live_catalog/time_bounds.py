@@ -1,4 +1,4 @@
-"""Decides which series have points in a time range from the first and last timestamps of their runs."""
+"""Determines which series have points in a time range, using only the first and last timestamps of their runs."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from dsdbd.storage.shard.state import ShardState
 _SHARD_COST = 1_000
 """Inspecting a shard takes about as long as scanning this many values."""
 _Runs = tuple[Int64s, Int64s, Int64s]
-"""The series number, first timestamp and last timestamp of each run."""
+"""The series ID, first timestamp and last timestamp of each run."""
 
 
 def have_points(states: Sequence[ShardState], name: str, numbers: Int64s, min_ns: int, max_ns: int) -> Bools | None:
-    """Return whether each series has a point in an inclusive time range, or None if only a scan can tell.
+    """Return a mask of the series with a point in an inclusive time range, or None if a scan is required.
 
-    The shards must be loaded. Raises OSError, WouldBlock.
+    The shards must be loaded. Raises OSError or WouldBlock.
     """
     entry = states[0].catalog.entry(name)
     present: Bools = np.zeros(len(entry), np.bool_)
@@ -33,7 +33,7 @@ def have_points(states: Sequence[ShardState], name: str, numbers: Int64s, min_ns
         elif runs:
             check_may_scan(_SHARD_COST + sum(len(part[0]) for part in runs))
             series, first_ns, last_ns = map(np.concatenate, zip(*runs, strict=True))
-            # A concurrent write can have added series.
+            # A concurrent write may have added series.
             overlaps = (first_ns <= max_ns) & (last_ns >= min_ns) & (series < len(present))
             encloses = (first_ns < min_ns) & (last_ns > max_ns)
             present[series[overlaps & ~encloses]] = True

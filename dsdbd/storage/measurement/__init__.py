@@ -1,6 +1,6 @@
-"""Measurements of a shard: their series, fields and segments, and their rows in memory (head).
+"""Per-measurement state of a shard: series, fields, segments and in-memory rows (the head).
 
-A write only appends to the head. Dense rows are in a table for each measurement, sorted into blocks when a reader or a
-flush needs them, so that a write never waits for a sort. Values of thousands of small measurements stay one table, from
-there to a shared segment and back, and nothing is made for one of them until it is read.
+A write only appends to the head. Dense rows go to a table per measurement and are sorted into blocks when a reader or a
+flush needs them, so writes never wait for a sort. The values of small measurements share one table, both in memory and
+in a shared segment, and no per-measurement objects are created until a measurement is read.
 """

@@ -1,6 +1,6 @@
-"""Names of columns in files, numbers of columns in memory: translates one into the other.
+"""Translation between the column names stored in files and the column IDs used in memory.
 
-A column is the values of one field of one series. The catalog of a retention policy numbers fields and series.
+A column holds the values of one field of one series. Its ID combines the catalog's field ID and series ID.
 """
 
 from __future__ import annotations
@@ -19,14 +19,17 @@ from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 from dsdbd.storage.segment.shared_format import ColumnNames, ColumnTable
 
 _last_named: WeakKeyDictionary[SeriesCatalog, tuple[Int64s, ColumnNames]] = WeakKeyDictionary()
-"""The shards of neighbouring weeks mostly have the same columns, and are written out one after the other."""
+"""The most recently built column names.
+
+Consecutive shards usually have the same columns and are flushed in sequence.
+"""
 _MOST_KEPT = 16_384
 _MAX_KEPT_KEY_BYTES = 2 << 20
-"""Only one list of names is kept, and only if it has at most this many columns and bytes of series keys."""
+"""Only one list of names is cached, and only if it has at most this many columns and bytes of series keys."""
 
 
 def number_columns(table: ColumnTable, catalog: SeriesCatalog) -> FileColumns:
-    """The columns of a file; the catalog gets its fields and series. Raises CorruptData."""
+    """Resolve a file's columns to IDs, registering their fields and series in the catalog. Raises CorruptData."""
     known = catalog.known_columns.get(table.digest)
     if known is not None:
         return known
@@ -54,20 +57,20 @@ def number_columns(table: ColumnTable, catalog: SeriesCatalog) -> FileColumns:
 
 
 def fields_in_file_order(fields: Int64s, catalog: SeriesCatalog) -> Int64s:
-    """Numbers of some fields, in the order in which every file has them: by measurement, key and type."""
+    """Return the field IDs sorted in file order: by measurement, key and type."""
     found = sorted((*catalog.fields.field(number)[:2], number % len(TYPES), number) for number in fields.tolist())
     return np.array([number for *_, number in found], np.int64)
 
 
 def in_file_order(values: ValueTable, fields: Int64s) -> ValueTable:
-    """The values of some fields, field after field; they must be in order."""
+    """Return the values of ``fields``, grouped in the given field order. ``values`` must be sorted."""
     starts, stops = np.array(values.bounds(fields), np.int64).reshape(-1, 2).T
     rows = expand(starts, stops)
     return values if len(rows) == len(values) and (rows[1:] > rows[:-1]).all() else values.take(rows)
 
 
 def name_columns(columns: Int64s, catalog: SeriesCatalog) -> ColumnNames:
-    """Names of distinct columns, which must be in the order of a file."""
+    """Return the names for distinct column IDs, which must be in file order."""
     known = _last_named.get(catalog)
     if known is not None and np.array_equal(known[0], columns):
         return known[1]
@@ -84,7 +87,7 @@ def _names_of(columns: Int64s, catalog: SeriesCatalog) -> ColumnNames:
     fields = [catalog.fields.field(number) for number in numbers.tolist()]
     measurements: dict[str, int] = {}
     field_measurement = np.array([measurements.setdefault(one.measurement, len(measurements)) for one in fields], int)
-    # In the order of their numbers, for that is the order of the rows.
+    # Series are ordered by ID, which matches the order of the rows.
     series, column_series = np.unique(
         column_numbers(field_measurement[column_field], series_of(columns)), return_inverse=True
     )
@@ -102,7 +105,10 @@ def _names_of(columns: Int64s, catalog: SeriesCatalog) -> ColumnNames:
 
 
 def series_keys(series: Int64s, name_of: Callable[[int], str], catalog: SeriesCatalog) -> list[bytes]:
-    """Keys of ascending ``column_numbers`` of a measurement and a series; ``name_of``: of the measurement's number."""
+    """Return the series keys for ascending (measurement ID, series ID) pairs packed by ``column_numbers``.
+
+    ``name_of`` maps a measurement ID to its name.
+    """
     measurements, numbers = fields_of(series), series_of(series)
     starts = np.flatnonzero(np.diff(measurements, prepend=-1))
     bounds = [*starts.tolist(), len(series)]

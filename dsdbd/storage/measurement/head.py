@@ -1,4 +1,4 @@
-"""Head: recent rows of one shard in memory, until they are flushed to segments."""
+"""The head of a shard, which holds recent rows in memory until they are flushed to segments."""
 
 from __future__ import annotations
 
@@ -18,25 +18,32 @@ from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.storage.scan.kernel import IS_COMPILED, compiled_scan
 
 _MAX_BACKLOG = 8_192
-"""A small scan searches this many values of all measurements in a few microseconds."""
+"""Maximum number of uncopied values that a small scan searches directly. This takes a few microseconds."""
 
 
 class Head:
-    """Rows of a shard that are flushed together: dense ones in a table for each measurement, others as values.
+    """The in-memory rows of a shard that are flushed together.
 
-    ``oldest_wal``: number of the first log file that holds a record of this head; that file and all later ones must
-    stay until the head is flushed. ``logged``: the position behind its last record in the log; earlier records of the
-    shard are in this head or were flushed before. ``since_s``, ``written_s``: monotonic times of the first and of the
-    last write. All but ``oldest_wal`` and ``since_s`` need the shard's lock. ``dense``, ``values``: to be read only.
+    Dense rows are stored in one table per measurement (``dense``), and all other values in one shared store
+    (``values``). Callers must not modify either. A reader of a measurement gets a per-measurement copy of its shared
+    values, which later readers extend. Splitting all values into thousands of tables up front would take far longer
+    than flushing them.
 
-    A reader of one measurement gets a copy of its values as a table, to which the next reader adds later ones: to
-    divide all values among thousands of tables would take far longer than to write them out.
+    Access requires the shard's lock, except for ``oldest_wal`` and ``since_s``.
+
+    Attributes:
+        oldest_wal: The number of the first WAL file with a record of this head. That file and all later files must be
+            kept until the head is flushed.
+        logged: The WAL position after the head's last record. Earlier records of the shard are in this head or have
+            been flushed.
+        since_s: The monotonic time of the first write.
+        written_s: The monotonic time of the last write.
     """
 
     def __init__(
         self, oldest_wal: int, since_s: float, add_bytes: Callable[[int], None], numbers: FieldNumbers
     ) -> None:
-        """``add_bytes`` is called with each change of memory. ``numbers``: of the fields of the values."""
+        """Create an empty head. ``add_bytes`` receives changes in memory usage; ``numbers`` resolves field IDs."""
         self.oldest_wal = oldest_wal
         self.logged = (oldest_wal, 0)
         self.since_s = self.written_s = since_s
@@ -45,12 +52,12 @@ class Head:
         self._add_bytes = add_bytes
         self._numbers = numbers
         self._copies: dict[str, tuple[HeadTable | None, int]] = {}
-        """By measurement the copy of its values, and how many of all values were looked at for that."""
+        """For each measurement, the copy of its values and the number of shared values examined to build the copy."""
         self._backlogs: dict[str, tuple[int, Extent | None]] = {}
-        """By measurement, how many of all values ``backlog`` has examined, and its result."""
+        """For each measurement, the number of shared values that ``backlog`` has examined and the cached result."""
 
     def add(self, points: Points, version: int, series: ShardSeries) -> None:
-        """Append rows as ``HeadTable.add`` does."""
+        """Append points to the dense table of their measurement; see ``HeadTable.add``."""
         table = self.dense.get(points.measurement)
         if table is None:
             table = self.dense[points.measurement] = HeadTable()
@@ -59,21 +66,21 @@ class Head:
         self._add_bytes(table.size_bytes - before)
 
     def add_values(self, values: ValueTable) -> None:
-        """Append values, at least one."""
+        """Append a non-empty value table to the shared values."""
         before = self.values.size_bytes
         self.values.add(values)
         self._add_bytes(self.values.size_bytes - before)
 
     def tables(self, measurement: str, series: ShardSeries) -> list[HeadTable]:
-        """All rows of a measurement; ``series`` gets those of its values."""
+        """Return the tables that hold all rows of a measurement, registering any new series in ``series``."""
         found = [self.dense.get(measurement), self._copy(measurement, series)]
         return [table for table in found if table is not None]
 
     def backlog(self, measurement: str, series: ShardSeries) -> Extent | None:
-        """Return the extent of the values that the copy of a measurement lacks, or None if it lacks none.
+        """Return the extent of a measurement's shared values that are not yet in its copy, or None if there are none.
 
-        Copying after every write would cost more than a small scan, which reads ``uncopied`` instead. The values are
-        copied now if they are many, or if one of them belongs to a series that ``series`` does not have yet.
+        Updating the copy after every write would cost more than a small scan, which reads ``uncopied`` instead. The
+        values are copied immediately if there are many, or if one belongs to a series that is not yet in ``series``.
         """
         known, total = self._backlogs.get(measurement), len(self.values)
         if known is not None and known[0] == total:
@@ -97,11 +104,11 @@ class Head:
         return extent
 
     def uncopied(self, measurement: str) -> list[ValueTable]:
-        """Return values that include the ``backlog`` of a measurement, and none of its other values."""
+        """Return the shared values added since a measurement's copy was updated, including other measurements."""
         return self.values.newest(self._copies.get(measurement, (None, 0))[1])
 
     def existing_tables(self, measurement: str) -> list[HeadTable]:
-        """Return the rows of a measurement without its ``backlog``."""
+        """Return a measurement's tables without updating its copy, so the ``backlog`` values are excluded."""
         dense, copy = self.dense.get(measurement), self._copies.get(measurement, (None, 0))[0]
         found = [] if dense is None else [dense]
         return found if copy is None else [*found, copy]
@@ -121,7 +128,7 @@ class Head:
         return table
 
     def _fill(self, table: HeadTable, measurement: str, values: ValueTable) -> None:
-        """Add values, by column, to the table of their measurement."""
+        """Append values, which must be sorted by column, to the table of their measurement."""
         before = table.size_bytes
         found = values.of_fields(self._numbers.of(measurement))
         for rows in join_fields(part.rows(self._numbers.field(number).key) for number, part in found):
@@ -129,7 +136,7 @@ class Head:
         self._add_bytes(table.size_bytes - before)
 
     def drop(self, measurement: str, table: HeadTable) -> None:
-        """Drop one of the ``tables`` of a measurement. Readers that have a snapshot keep its blocks."""
+        """Drop one of a measurement's tables. Readers that hold a snapshot can still read its blocks."""
         self._add_bytes(-table.size_bytes)
         if self.dense.get(measurement) is table:
             del self.dense[measurement]
@@ -140,7 +147,7 @@ class Head:
         table.clear()
 
     def dense_values(self, measurements: Iterable[str]) -> Iterator[ValueTable]:
-        """The values of dense rows of some measurements."""
+        """Yield the dense rows of the given measurements as value tables."""
         for name in measurements:
             for rows in self.dense[name].all_rows():
                 for key, column in rows.fields.items():
@@ -149,11 +156,11 @@ class Head:
 
     @property
     def has_rows(self) -> bool:
-        """Whether there is any row."""
+        """Whether the head contains any rows."""
         return bool(self.dense) or any(map(len, self.values.parts()))
 
     @property
     def size_bytes(self) -> int:
-        """Memory of all rows."""
+        """The memory used by all rows of the head, in bytes."""
         tables = [*self.dense.values(), *(table for table, _ in self._copies.values() if table is not None)]
         return self.values.size_bytes + sum(table.size_bytes for table in tables)

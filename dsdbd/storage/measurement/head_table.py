@@ -1,7 +1,7 @@
-"""HeadTable: recent rows of one measurement in memory, until they are flushed to segments.
+"""The in-memory table that holds recent rows of one measurement until they are flushed.
 
-A write only appends the columns of its batch. A reader, or the flush, then sorts the new rows into a block. Blocks of
-similar size are merged, so a row is sorted once and moved a few times, and a reader meets few blocks.
+A write only appends the columns of its batch. A reader or a flush later sorts the new rows into a block. Blocks of
+similar size are merged, so each row is sorted once and copied a few times, and readers see only a few blocks.
 """
 
 from __future__ import annotations
@@ -20,52 +20,65 @@ from dsdbd.storage.measurement.shard_series import ShardSeries
 from dsdbd.storage.nonblocking import TemporarilyBlocked, locked, must_not_block
 
 _ROW_BYTES = 24
-"""Series number, time and version of one row that is not sorted yet."""
+"""Bytes per unsorted row for the series ID, timestamp and version."""
 _PART_BYTES = 200
-"""Objects around one part, besides its arrays."""
+"""Python object overhead per appended batch, excluding its arrays."""
 _COLUMN_BYTES = 300
-"""Objects around one column of a part, besides its values: what one-row parts mostly consist of."""
+"""Python object overhead per column of a batch. This dominates the size of single-row batches."""
 _FEW_ROWS = 32
 _FIRST = np.zeros(1, np.int32)
 _SMALL_ROWS = 256
-"""Smaller parts wait until there are ``_SMALL_PARTS`` of them, or a reader, because work for each part takes much
-longer than for its few rows."""
+"""Batches with fewer rows are buffered until ``_SMALL_PARTS`` have accumulated or a reader needs them.
+
+Their cost is dominated by per-batch overhead.
+"""
 _SMALL_PARTS = 64
 _SORT_ROWS = 65_536
-"""Rows sorted at once; sorts of this size stay in the processor's cache."""
+"""Rows per sort. A sort of this size fits in the CPU cache."""
 _MANY_BLOCKS = 256
-"""Only rows with quite different fields make so many blocks; these stay apart."""
+"""No merge is attempted beyond this many blocks. Only rows with very different fields produce so many."""
 _FAN = 4
-"""Number of blocks of similar size that are merged."""
+"""Number of similarly sized blocks that triggers a merge."""
 _FIRST_TIER_ROWS = 1_024
 READER_ROWS = 65_536
-"""Readers and digests merge blocks up to this size or an eighth of the table: a reader waits for the merge, and a flush
-merges all of them anyway."""
+"""Readers and digests merge blocks only up to this many rows, or an eighth of the table if larger.
+
+A reader has to wait for the merge, and a flush merges all blocks anyway.
+"""
 _QUICK_VALUES, _QUICK_BLOCKS = 20_000, 16
-"""So many new values are sorted in less time than it takes to hand a question to another thread. That merges the blocks
-when there are so many."""
+"""Limits for sorting on the event loop.
+
+This many new values sort faster than a query can be handed to a worker thread. At this many blocks, a worker thread
+takes over and merges them.
+"""
 _MAX_SPARSE = 2
 _DENSE_CELLS = 1 << 18
-"""Rows joined to more cells than this may have at most ``_MAX_SPARSE`` times as many as before: rows with quite
-different fields stay apart."""
+"""A combined table with more cells than this may have at most ``_MAX_SPARSE`` cells per input value.
+
+Rows with very different fields are therefore not combined.
+"""
 
 
 class _SmallPart(NamedTuple):
-    """Points as they came; ``places`` says which of the series ``numbers`` each row has."""
+    """A buffered batch of points. ``places`` gives each row's index into the series IDs in ``numbers``."""
 
     points: Points
     numbers: Int64s
     places: Int32s
     version: int
-    """Of rows that have none of their own."""
+    """The version of the rows if the points do not carry per-row versions."""
 
 
 class HeadTable:
-    """Rows of one measurement. All but ``sort_new_rows`` needs the shard's lock; that must be called without it.
+    """The in-memory rows of one measurement.
 
-    ``rows``, ``min_ns``, ``max_ns``, ``oldest_version``, ``newest_version``, ``text_bytes``: of all rows ever added.
-    ``values``: at least as many as these rows have. ``size_bytes``: memory now. ``sort_lock``: held while rows are
-    sorted; taken before the shard's lock.
+    All methods require the shard's lock, except ``sort_new_rows``, which must be called without it. The row count, the
+    timestamp and version bounds and ``text_bytes`` cover all rows ever added.
+
+    Attributes:
+        values: An upper bound on the number of field values added.
+        size_bytes: The current memory usage.
+        sort_lock: Held while rows are sorted. Must be acquired before the shard's lock.
     """
 
     def __init__(self) -> None:
@@ -85,12 +98,15 @@ class HeadTable:
         self.sort_lock = threading.Lock()
 
     def add(self, points: Points, version: int, series: ShardSeries) -> None:
-        """Append rows (at least one); new series enter ``series``. ``version``: of rows that have none of their own."""
+        """Append a non-empty batch of points and register its new series in ``series``.
+
+        ``version`` applies if the points do not carry per-row versions.
+        """
         versions = (version, version) if points.versions is None else _range(points.versions)
         self._add(_SmallPart(points, *self._numbers(points, series), version), versions)
 
     def add_rows(self, rows: Rows) -> None:
-        """Append rows (at least one) whose series the shard has."""
+        """Append a non-empty batch of rows whose series are already registered in the shard."""
         places = np.arange(len(rows), dtype=np.int32)
         points = Points("", (), places, rows.time_ns, rows.fields, rows.version)
         self._add(_SmallPart(points, rows.series, places, 0), _range(rows.version))
@@ -122,9 +138,9 @@ class HeadTable:
                 self.size_bytes += size_bytes - estimated
 
     def _numbers(self, points: Points, series: ShardSeries) -> tuple[Int64s, Int32s]:
-        """Numbers of the series of some points, and which of them each row has.
+        """Return the series IDs of a batch and each row's index into them.
 
-        Agents send the same series again and again, so that those of the last points are usually right.
+        The previous batch's IDs are reused if possible, because agents write the same series repeatedly.
         """
         if len(points) == 1:
             return np.array((series.number(points.series[int(points.series_index[0])]),), np.int64), _FIRST
@@ -135,7 +151,7 @@ class HeadTable:
         return numbers, points.series_index
 
     def _join_small(self) -> None:
-        """Make one part of the small ones; they stay apart where their fields are quite different."""
+        """Combine the buffered small batches into one, unless the result would be too sparse."""
         parts = self._small
         if not parts:
             return
@@ -148,7 +164,7 @@ class HeadTable:
             self._new_rows.append((_rows_of(parts, types), sum([part_bytes(one) for one in points])))
 
     def clear(self) -> None:
-        """Drop all rows, for ever. Readers that have a snapshot keep its blocks."""
+        """Drop all rows permanently. Readers that hold a snapshot can still read its blocks."""
         self._is_cleared = True
         self._small = []
         self._new_rows.clear()
@@ -156,7 +172,7 @@ class HeadTable:
         self.size_bytes = 0
 
     def types(self) -> dict[str, FieldType]:
-        """Fields of the rows with their types."""
+        """Return the type of each field in the table."""
         self._join_small()
         types = types_of([part for part, _ in self._new_rows])
         for block in self._blocks:
@@ -164,7 +180,7 @@ class HeadTable:
         return types
 
     def all_rows(self) -> list[Rows]:
-        """All rows, in parts; sorted or not."""
+        """Return all rows as a list of batches, which are not necessarily sorted."""
         self._join_small()
         return [*(block.all_rows() for block in self._blocks), *(rows for rows, _ in self._new_rows)]
 
@@ -174,7 +190,7 @@ class HeadTable:
         return bool(self._new_rows or self._small)
 
     def snapshot(self) -> tuple[MemoryBlock, ...]:
-        """Blocks of sorted rows, oldest first; they hold all rows that were added before the last sorting began."""
+        """Return the sorted blocks, oldest first. They contain all rows added before the last sort started."""
         return self._blocks
 
     def sort_new_rows(
@@ -186,11 +202,14 @@ class HeadTable:
     ) -> None:
         """Sort the rows that were added since the last call into blocks.
 
-        ``below``: rows of that version and newer ones may stay as they are.
+        In a ``nonblocking`` context, only a small number of rows is sorted and no blocks are merged. Raises
+        TemporarilyBlocked if more work is needed.
 
-        ``lock``: the shard's. ``add_bytes`` is called under it with the change of memory. Blocks are merged to at most
-        ``max_merge_rows`` rows, or an eighth of the table. Inside ``nonblocking`` only a few rows are sorted, and none
-        merged; raises TemporarilyBlocked where that does not do.
+        Args:
+            lock: The shard's lock, which the caller must not hold.
+            add_bytes: Called with the change in memory usage while ``lock`` is held.
+            max_merge_rows: The maximum size of a merged block, unless an eighth of the table is larger.
+            below: If set, rows with this version or higher may be left unsorted.
         """
         with locked(self.sort_lock):
             with locked(lock):
@@ -220,7 +239,7 @@ class HeadTable:
 
 
 def _through_last_below(parts: Sequence[tuple[Rows, int]], below: int | None) -> Sequence[tuple[Rows, int]]:
-    """The parts up to the last one with a lower version; None stands for all."""
+    """Return the batches up to the last one with a version lower than ``below``, or all if ``below`` is None."""
     end = len(parts)
     while below is not None and end and int(parts[end - 1][0].version.min()) >= below:
         end -= 1
@@ -228,7 +247,7 @@ def _through_last_below(parts: Sequence[tuple[Rows, int]], below: int | None) ->
 
 
 def _rows_of(parts: Sequence[_SmallPart], types: Mapping[str, FieldType]) -> Rows:
-    """The rows of some parts with the fields of ``types``, in order."""
+    """Concatenate buffered batches in order into ``Rows`` with the fields in ``types``."""
     points = [part.points for part in parts]
     counts = [len(one) for one in points]
     fields = dict(concat_fields([(len(one), one.fields) for one in points], types))
@@ -247,7 +266,7 @@ def _rows_of(parts: Sequence[_SmallPart], types: Mapping[str, FieldType]) -> Row
 
 
 def _range(numbers: Int64s) -> tuple[int, int]:
-    """The smallest and the largest number; of a few, NumPy takes ten times as long to find them."""
+    """Return the minimum and maximum. Short arrays use Python, which is ten times faster than NumPy for them."""
     if len(numbers) <= _FEW_ROWS:
         few = numbers.tolist()
         return min(few), max(few)
@@ -255,13 +274,13 @@ def _range(numbers: Int64s) -> tuple[int, int]:
 
 
 def part_bytes(rows: Rows | Points) -> int:
-    """Memory of rows that are not sorted into a block yet."""
+    """Return the estimated memory usage of an unsorted batch, in bytes."""
     columns = rows.fields.values()
     return _PART_BYTES + len(rows) * _ROW_BYTES + sum(_COLUMN_BYTES + column_bytes(column) for column in columns)
 
 
 def types_of(parts: Sequence[Rows | Points]) -> dict[str, FieldType]:
-    """Fields of some parts with their types; in memory a field has one type."""
+    """Return the type of each field in the batches. A field has only one type in memory."""
     types: dict[str, FieldType] = {}
     for part in parts:
         if part.fields.keys() != types.keys():
@@ -270,7 +289,7 @@ def types_of(parts: Sequence[Rows | Points]) -> dict[str, FieldType]:
 
 
 def in_portions(parts: Sequence[Rows]) -> list[Rows]:
-    """Parts joined, in order, to about ``_SORT_ROWS`` rows each; those with quite different fields stay apart."""
+    """Combine consecutive batches into about ``_SORT_ROWS`` rows each, unless the result would be too sparse."""
     portions: list[Rows] = []
     waiting: list[Rows] = []
     types: dict[str, FieldType] = {}
@@ -294,12 +313,12 @@ def in_portions(parts: Sequence[Rows]) -> list[Rows]:
 
 
 def is_sparse(rows: int, fields: int, values: int) -> bool:
-    """Whether so many rows and fields would waste memory as one table."""
+    """Return True if a dense table of ``rows`` by ``fields`` would waste memory on only ``values`` values."""
     return rows * fields > max(_DENSE_CELLS, _MAX_SPARSE * values)
 
 
 def merge_newest(blocks: list[MemoryBlock], max_rows: int) -> None:
-    """Merge the newest blocks, in place, while there are enough of similar size."""
+    """Merge the newest blocks in place for as long as enough of them have a similar size."""
     while (start := mergeable([block.rows for block in blocks], max_rows)) is not None:
         chosen = blocks[start:]
         types: dict[str, FieldType] = {}
@@ -313,9 +332,9 @@ def merge_newest(blocks: list[MemoryBlock], max_rows: int) -> None:
 
 
 def mergeable(rows: Sequence[int], max_rows: int) -> int | None:
-    """Index of the first of the newest blocks that should become one; None without enough of similar size.
+    """Return the index from which the newest blocks should be merged, or None if no merge is due.
 
-    ``rows``: of each block, oldest first.
+    ``rows`` holds the row count of each block, oldest first.
     """
     largest = max(max_rows, sum(rows) // 8)
     tier = _FIRST_TIER_ROWS
@@ -331,6 +350,6 @@ def mergeable(rows: Sequence[int], max_rows: int) -> int | None:
 
 
 def segment_rows(blocks: Sequence[MemoryBlock], types: Mapping[str, FieldType], ranks: Int64s) -> Rows:
-    """Rows of a table as a segment stores them: sorted by the rank of their series, which replaces its number."""
+    """Merge blocks into rows in segment order: sorted by series rank, with ranks in place of series IDs."""
     held = {key for block in blocks for key in block.fields}
     return merge_blocks(blocks, {key: types[key] for key in types if key in held}, ranks)

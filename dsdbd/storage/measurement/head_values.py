@@ -1,4 +1,4 @@
-"""HeadValues: recent values of many measurements of a shard in memory."""
+"""In-memory store for the recent values of a shard's small measurements."""
 
 from __future__ import annotations
 
@@ -15,17 +15,20 @@ from dsdbd.storage.nonblocking import check_may_scan
 from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS
 
 _FAN = 64
-"""So many parts of similar size are joined, so that each value is moved a few times and the parts stay few."""
+"""Number of similarly sized parts that are concatenated. This keeps both copying and the number of parts low."""
 _SEARCHED_ROWS = 16_384
-"""So many new values are compared one by one with the fields that a reader wants."""
+"""Up to this many unsorted values are searched linearly for a reader's fields. More are sorted first."""
 _JOINED_ROWS, _MAX_SMALL_PARTS = 2_048, 8
-"""A reader joins the newest parts up to this many values, once there are more than this many parts."""
+"""A reader concatenates the newest parts, up to this many values, once there are more than this many parts."""
 _SORTED_ROWS = 262_144
-"""Values sorted at once, while writes wait."""
+"""Sorted parts larger than this are not sorted again with new values, because writes wait during the sort."""
 
 
 class _Sorted(NamedTuple):
-    """Values from place ``first`` on. ``order``: of their places here by column; ``columns``: in that order."""
+    """The values from position ``first`` on, with the permutation (``order``) that sorts them by column.
+
+    ``columns`` holds their column IDs in sorted order.
+    """
 
     first: int
     values: ValueTable
@@ -39,19 +42,22 @@ class _Sorted(NamedTuple):
 
 
 class HeadValues:
-    """Values in the order of their arrival; their places are counted from 0. Needs the shard's lock.
+    """An append-only sequence of values in arrival order. Access requires the shard's lock.
 
-    They are sorted for readers of one measurement only. ``size_bytes``: memory of all values.
+    Values are sorted only when a reader requests a single measurement. ``size_bytes`` is their total memory usage.
     """
 
     def __init__(self, numbers: FieldNumbers) -> None:
         self._numbers = numbers
         self._sorted: list[_Sorted] = []
-        """The first values."""
+        """The oldest values, which have been sorted."""
         self._newer: list[list[ValueTable]] = [[]]
-        """The newest first: when one has ``_FAN`` parts, these become a part of the next."""
+        """Tiers of unsorted parts, newest first.
+
+        A tier with ``_FAN`` parts is concatenated into one part of the next tier.
+        """
         self._dropped: dict[str, int] = {}
-        """Of these measurements the values before a place are deleted."""
+        """For each dropped measurement, the position before which its values are deleted."""
         self._listed = np.empty(0, np.int64), np.empty(0, np.int64), np.empty(0, np.int64)
         """The result of ``column_times`` for the first ``_listed_rows`` values."""
         self._listed_rows = 0
@@ -62,7 +68,7 @@ class HeadValues:
         return self._rows
 
     def add(self, values: ValueTable) -> None:
-        """Append values."""
+        """Append a value table, and concatenate any tier of parts that has become full."""
         self._newer[0].append(values)
         self._rows += len(values)
         self.size_bytes += values.size_bytes
@@ -75,11 +81,11 @@ class HeadValues:
             parts.clear()
 
     def drop(self, measurement: str) -> None:
-        """Drop the values of a measurement; their memory is free when the head is flushed."""
+        """Mark the current values of a measurement as deleted. Their memory is freed when the head is flushed."""
         self._dropped[measurement] = self._rows
 
     def parts(self) -> list[ValueTable]:
-        """All values, in parts."""
+        """Return all values that have not been dropped, as a list of tables."""
         if not self._dropped:
             return [part for _, part in self._from(0)]
         ends: Int64s = np.zeros(self._numbers.measurement_count, np.int64)
@@ -91,7 +97,7 @@ class HeadValues:
         ]
 
     def since(self, place: int, measurement: str) -> ValueTable:
-        """The values of a measurement from a place on, by column."""
+        """Return a measurement's values from position ``place`` on, sorted by column."""
         fields = self._numbers.of(measurement)
         place = max(place, self._dropped.get(measurement, 0))
         if self._rows - self._sorted_rows > _SEARCHED_ROWS:
@@ -109,7 +115,7 @@ class HeadValues:
         return values.take(np.argsort(values.column, kind="stable"))
 
     def newest(self, place: int) -> list[ValueTable]:
-        """Return the values of all measurements from a position on, in few parts."""
+        """Return the values of all measurements from position ``place`` on, as a short list of tables."""
         parts, start, count = self._newer[0], len(self._newer[0]), 0
         while start and count + len(parts[start - 1].column) <= _JOINED_ROWS:
             start -= 1
@@ -126,11 +132,17 @@ class HeadValues:
         return [part for _, part in self._from(place)]
 
     def columns(self) -> Int64s:
-        """Return the sorted columns that have values; the same array until there is a new one. Raises WouldBlock."""
+        """Return the sorted IDs of the columns that have values. Raises WouldBlock.
+
+        The same array object is returned until a new column appears.
+        """
         return self.column_times()[0]
 
     def column_times(self) -> tuple[Int64s, Int64s, Int64s]:
-        """Return ``columns`` with their first and last timestamps, which later calls modify. Raises WouldBlock."""
+        """Return the sorted column IDs and the first and last timestamp of each column.
+
+        Later calls modify the timestamp arrays in place. Raises WouldBlock.
+        """
         if self._listed_rows < self._rows:
             check_may_scan(self._rows - self._listed_rows)
             parts = [part for _, part in self._from(self._listed_rows)]
@@ -156,7 +168,7 @@ class HeadValues:
         return self._sorted[-1].first + len(self._sorted[-1].values) if self._sorted else 0
 
     def _from(self, place: int) -> Iterator[tuple[int, ValueTable]]:
-        """The values from a place on, in parts, each with the place of its first one."""
+        """Return the values from position ``place`` on as (start position, table) pairs."""
         # Newest first, because most callers need only the last few parts.
         newer = (part for tier in self._newer for part in reversed(tier))
         found, first = [], self._rows
@@ -168,7 +180,7 @@ class HeadValues:
         return reversed(found)
 
     def _sort(self) -> None:
-        """Sort the newer values, together with the last sorted ones where these are not many more."""
+        """Sort the unsorted values, together with any trailing sorted parts of comparable size."""
         first = self._sorted_rows
         values = concat_values([part for _, part in self._from(first)])
         self._newer = [[]]

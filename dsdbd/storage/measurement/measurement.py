@@ -1,4 +1,4 @@
-"""One measurement of a shard: its series, field types and segments, and digests of its blocks."""
+"""The state of one measurement in a shard: its series, field types, segments and cached digests."""
 
 from __future__ import annotations
 
@@ -27,10 +27,14 @@ from dsdbd.storage.segment.reader import Segment
 
 
 class CachedDigest(msgspec.Struct, frozen=True):
-    """Digest of all rows of a measurement; ``grid`` is None without any row.
+    """The cached digest of all rows of a measurement.
 
-    ``changed``: count of changes of the measurement at that time. ``newest``: no row has a greater version. ``min_ns``,
-    ``max_ns``: no row is earlier or later.
+    Attributes:
+        changed: The measurement's change counter when the digest was computed.
+        newest: An upper bound on the row versions.
+        min_ns: A lower bound on the timestamps.
+        max_ns: An upper bound on the timestamps.
+        grid: The digest grid, or None if there are no rows.
     """
 
     changed: int
@@ -41,7 +45,7 @@ class CachedDigest(msgspec.Struct, frozen=True):
     grid: Grid | None
 
     def answers(self, changed: int, ranges: TimeRanges, min_ns: int, max_ns: int, below: int | None) -> bool:
-        """Whether it is also the digest of rows within inclusive times with versions below ``below`` (None: any)."""
+        """Return True if the cached digest is valid for the given change counter, time range and version limit."""
         all_times = min_ns <= self.min_ns and self.max_ns <= max_ns
         return (
             self.changed == changed and self.ranges == ranges and all_times and (below is None or self.newest < below)
@@ -49,14 +53,16 @@ class CachedDigest(msgspec.Struct, frozen=True):
 
 
 class Measurement(msgspec.Struct):
-    """One measurement of a shard; guarded by the shard's lock.
+    """One measurement of a shard, guarded by the shard's lock.
 
-    ``directory``: of its segments, oldest first in ``segments``. ``fields``: those of the shard. ``next_number``: of
-    the next segment file. ``deleted_from``: whether ``series`` may have some without any row. ``live``: by block the
-    tombstones it was compared with, and the series and fields that still have values.
-
-    ``sums``: digests of single blocks. ``digest``: of all rows. ``ranges``: time ranges of the digests that replicas
-    compared last, None while no replica compares; while they are known, new files get their digests at once.
+    Attributes:
+        fields: The fields of the whole shard.
+        segments: The measurement's segments, oldest first.
+        next_number: The number of the next segment file.
+        deleted_from: Whether ``series`` may include series whose rows have all been deleted.
+        ranges: The time ranges of the last digest comparison, or None if no replica has compared digests. Once they are
+            known, digests are computed for new files as they are written.
+        digest: The cached digest of all rows.
     """
 
     name: str
@@ -74,43 +80,43 @@ class Measurement(msgspec.Struct):
 
     @property
     def directory(self) -> Path:
-        """Directory of its own segments."""
+        """The directory that holds the measurement's dedicated segment files."""
         return self.shard_directory / escape_name(self.name)
 
     @property
     def types(self) -> Mapping[str, FieldType]:
-        """Each field ever seen, in files or in memory."""
+        """The type of every field that the measurement has had, on disk or in memory."""
         return self.fields.of(self.name)
 
     @property
     def live(self) -> weakref.WeakKeyDictionary[Block, tuple[tuple[Tombstone, ...], LiveContent]]:
-        """By block the tombstones it was compared with, and the series and fields that still have values."""
-        # Most of thousands of measurements never need this dictionary, nor the next ones.
+        """Per-block cache of the series and fields that still have values after applying the listed tombstones."""
+        # Created lazily, like the other caches, because most measurements never need it.
         if self._live is None:
             self._live = weakref.WeakKeyDictionary()
         return self._live
 
     @property
     def sums(self) -> weakref.WeakKeyDictionary[Block, BlockSums]:
-        """Digests of single blocks."""
+        """The cached digest of each block."""
         if self._sums is None:
             self._sums = weakref.WeakKeyDictionary()
         return self._sums
 
     @property
     def index(self) -> SeriesIndex:
-        """Numbers of its series, which other shards share."""
+        """The measurement's series index, which is shared with other shards."""
         return self.series.entry.index
 
     def add(self, segment: Segment) -> None:
-        """Add a segment that was found at start or came from another replica; lower numbers come first."""
+        """Add a segment found at startup or received from a replica. Add segments in ascending number order."""
         self.series.add_tags(segment.tags)
         self.segments.append(segment)
         self.next_number = max(self.next_number, segment.high + 1)
         self.fields.fix_types(self.name, segment.fields)
 
     def fix_types(self, points: Points) -> None:
-        """Raise FieldTypeConflict when a field has another type here; fields seen first get theirs fixed."""
+        """Register the types of new fields, and raise FieldTypeConflict if a field already has a different type."""
         types = self.types
         for key, column in points.fields.items():
             if types.get(key) is not column.type:
@@ -119,29 +125,32 @@ class Measurement(msgspec.Struct):
                     raise FieldTypeConflict(type_conflict(self.name, key, column.type, fixed))
 
     def know_types(self, points: Points) -> None:
-        """Fix the types of fields seen first, for rows that ``fix_types`` has checked."""
+        """Register the types of new fields for points that have already passed ``fix_types``."""
         self.fields.fix_types(self.name, {key: column.type for key, column in points.fields.items()})
 
     def counts_entirely(self, segment: Segment, tombstones: Iterable[Tombstone]) -> bool:
-        """Whether every value of a segment counts: no tombstone may hide a row, and its fields have the types here."""
+        """Return True if all values of a segment are visible: its field types match and no tombstone overlaps it."""
         return all(self.types.get(key) is field_type for key, field_type in segment.fields.items()) and not any(
             one.min_ns <= segment.max_ns and one.max_ns >= segment.min_ns for one in tombstones
         )
 
     def take_number(self) -> int:
-        """Number for a new segment file; never given again, even if the file is not written."""
+        """Allocate the number for a new segment file. A number is never reused, even if the file is not written."""
         self.next_number += 1
         return self.next_number - 1
 
     def key_order(self, numbers: Int64s) -> tuple[Int64s, Int64s]:
-        """Series numbers in the order of their keys, and by series number the place there (-1: not among them)."""
+        """Return the series IDs sorted by key, and an array that maps each ID to its rank (-1 if not included)."""
         order = self.index.in_key_order(numbers)
         ranks = np.full(len(self.index), -1, dtype=np.int64)
         ranks[order] = np.arange(len(order), dtype=np.int64)
         return order, ranks
 
     def sources(self, in_memory: Sequence[Block]) -> list[ScanSource]:
-        """Segments and other blocks, oldest first; the series of the segments must have been numbered."""
+        """Return scan sources for the segments and ``in_memory`` blocks, oldest first.
+
+        The series of the segments must already be indexed.
+        """
         return [self._source(block) for block in (*self.segments, *in_memory)]
 
     def _source(self, block: Block) -> ScanSource:

@@ -1,4 +1,4 @@
-"""MemoryBlock: sorted rows in memory, read like those of a segment. Pure, vectorised."""
+"""Sorted in-memory rows that implement the same ``Block`` interface as a segment."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ _ROW_BYTES = 16
 
 
 class MemoryBlock:
-    """A Block of rows that are sorted by (series number, time, version) and never change.
+    """An immutable in-memory ``Block``, sorted by (series ID, time, version).
 
-    ``time_ns``, ``version``, ``columns``: as in Rows. ``size_bytes``: memory of all arrays.
+    ``time_ns``, ``version`` and ``columns`` hold the row data, and ``size_bytes`` is their total memory usage.
     """
 
     __slots__ = ("__weakref__", "_runs", "columns", "fields", "rows", "size_bytes", "time_ns", "unique", "version")
@@ -43,48 +43,48 @@ class MemoryBlock:
 
     @staticmethod
     def from_unsorted(rows: Rows) -> MemoryBlock:
-        """The block of rows (at least one) that are in the order of their arrival."""
+        """Build a block by sorting and deduplicating a non-empty batch of rows in arrival order."""
         return MemoryBlock.from_sorted(fold_for_storage(sort_rows(rows)))
 
     @staticmethod
     def from_sorted(rows: Rows) -> MemoryBlock:
-        """The block of sorted and folded rows (at least one)."""
+        """Build a block from a non-empty batch of rows that are already sorted and deduplicated."""
         return MemoryBlock(runs_of(rows.series, rows.time_ns), rows.time_ns, rows.version, rows.fields)
 
     @property
     def nullable_fields(self) -> set[str]:
-        """Fields that some row may lack."""
+        """The fields that may be null in some rows."""
         return {key for key, column in self.columns.items() if column.valid is not None}
 
     @property
     def portions(self) -> Int64s:
-        """The first row: all rows lie in one portion."""
+        """The first row of each contiguous array, which is just row 0 for an in-memory block."""
         return self._runs.starts[:1]
 
     @property
     def piece_rows(self) -> int:
-        """No limit, because the rows are in memory already."""
+        """The maximum number of rows to read at a time, which is unlimited for in-memory rows."""
         return sys.maxsize
 
     def runs(self) -> Runs:
-        """The runs, by ascending series number."""
+        """Return the series runs in ascending order of series ID."""
         return self._runs
 
     def prepare(self, starts: Int64s, stops: Int64s, fields: Sequence[str]) -> None:
-        """Does nothing: the rows are in memory."""
+        """Do nothing, because in-memory rows need no prefetching."""
 
     def times(self, starts: Int64s, stops: Int64s) -> Int64s:
-        """Times in nanoseconds."""
+        """Return the timestamps of the row ranges, in nanoseconds."""
         found: Int64s = gather(self.time_ns, starts, stops)
         return found
 
     def narrow(self, start: int, stop: int, min_ns: int, max_ns: int) -> tuple[int, int]:
-        """Return the range unchanged, because searching the timestamps costs nothing."""
+        """Return the row range unchanged, because searching in-memory timestamps is cheap."""
         del min_ns, max_ns
         return start, stop
 
     def decoded(self, field: str | None, row: int) -> Decoded:
-        """Return a whole field, or the timestamps for None."""
+        """Return the entire column of ``field``, or the timestamps if ``field`` is None."""
         del row
         if field is None:
             return 0, self.time_ns, None
@@ -92,35 +92,35 @@ class MemoryBlock:
         return 0, column.values, column.valid
 
     def decode(self, start: int, stop: int, fields: Sequence[str]) -> None:
-        """Do nothing, because the rows are in memory."""
+        """Do nothing, because in-memory rows need no decoding."""
 
     def versions(self, starts: Int64s, stops: Int64s) -> Int64s:
-        """Row versions."""
+        """Return the versions of the rows in the given ranges."""
         found: Int64s = gather(self.version, starts, stops)
         return found
 
     def column(self, field: str, starts: Int64s, stops: Int64s) -> Column:
-        """Values of a field the block has."""
+        """Return the values of ``field``, which must exist in the block, for the row ranges."""
         return gather_column(self.columns[field], starts, stops)
 
     def all_rows(self) -> Rows:
-        """Every row, with its series number."""
+        """Return all rows of the block, with a series ID for each row."""
         return Rows(np.repeat(self._runs.series, self._runs.lengths), self.time_ns, self.version, self.columns)
 
 
 def runs_of(series: Int64s, time_ns: Int64s) -> Runs:
-    """Runs of sorted rows (at least one)."""
+    """Compute the series runs of a non-empty batch of sorted rows."""
     starts = series_starts(series)
     stops = np.append(starts[1:], len(series))
     return Runs(series[starts], starts, stops - starts, time_ns[starts], time_ns[stops - 1])
 
 
 def merge_order(keys: Int64s, runs: Sequence[Runs], blocks: Sequence[MemoryBlock]) -> tuple[Int64s, Int64s, Int64s]:
-    """How the rows of several blocks, one after another, become sorted by (key, time, version).
+    """Compute the permutation that stably sorts the concatenated rows of blocks by (key, time, version).
 
-    ``keys``: int64, one for each run of each block in their order; runs of one series have the same. Returns the rows
-    in their new order, the first row of every key there, and the keys. Rows are compared only for keys that have runs
-    of overlapping times; equal ones keep their order.
+    ``keys`` holds an int64 sort key for each run of each block; runs of the same series have the same key. Returns the
+    permutation, the first sorted row of each key, and the distinct keys. Individual rows are compared only for keys
+    whose runs overlap in time.
     """
     offsets = np.concatenate([np.zeros(1, dtype=np.int64), np.cumsum([block.rows for block in blocks])])
     starts = np.concatenate([one.starts + offset for one, offset in zip(runs, offsets.tolist(), strict=False)])
@@ -142,16 +142,17 @@ def merge_order(keys: Int64s, runs: Sequence[Runs], blocks: Sequence[MemoryBlock
         unsorted = rows[at]
         times = np.concatenate([block.time_ns for block in blocks])[unsorted]
         versions = np.concatenate([block.version for block in blocks])[unsorted]
-        # The number of a row among all tells which one came later.
+        # The row's index in the concatenated blocks breaks ties by arrival order.
         by = np.lexsort((unsorted, versions, times, np.repeat(key_of_run[chosen], lengths[chosen])))
         rows[at] = unsorted[by]
     return rows, places[new_key], keys[new_key]
 
 
 def merge_blocks(blocks: Sequence[MemoryBlock], types: Mapping[str, FieldType], ranks: Int64s | None = None) -> Rows:
-    """The rows of blocks, oldest first, as sorted and folded ones; ``ranks``: sort key by series number.
+    """Merge blocks, given oldest first, into sorted and deduplicated rows.
 
-    ``series`` of the result are ranks where they are given, series numbers otherwise.
+    If ``ranks`` is given, it maps series IDs to sort keys, and the result's ``series`` column contains ranks instead of
+    IDs.
     """
     runs = [block.runs() for block in blocks]
     numbers = np.concatenate([one.series for one in runs])

@@ -1,4 +1,4 @@
-"""ShardFields: which fields a shard has, with their types."""
+"""Tracks which fields exist in a shard, and their types."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from dsdbd.storage.catalog.field_numbers import FieldNumbers
 from dsdbd.storage.catalog.integer_map import IntegerMap
 
 _STEP = len(TYPES)
-"""Between the numbers of fields that came one after the other."""
+"""The spacing of consecutive field IDs. Dividing a field ID by it gives the field's index in the catalog."""
 
 
 class ShardFields:
-    """Fields of one shard by their numbers, so that all of a batch are checked at once; a key has one type here.
+    """The set of field IDs in one shard, which lets a whole batch be checked for type conflicts in one step.
 
-    The shard's lock guards every method that adds or forgets.
+    A field key has exactly one type within a shard. Methods that modify the set require the shard's lock.
     """
 
     def __init__(self, numbers: FieldNumbers) -> None:
@@ -28,7 +28,7 @@ class ShardFields:
         self._types: dict[str, dict[str, FieldType]] = {}
 
     def of(self, measurement: str) -> Mapping[str, FieldType]:
-        """The fields of a measurement with their types; the mapping shows later ones, too."""
+        """Return a live mapping from a measurement's field keys to their types, which reflects later additions."""
         found = self._types.get(measurement)
         if found is None:
             held = [self._numbers.field(number) for number in self.numbers_of(measurement)]
@@ -36,16 +36,16 @@ class ShardFields:
         return found
 
     def numbers_of(self, measurement: str) -> list[int]:
-        """Numbers of the fields of a measurement that the shard has."""
+        """Return the IDs of a measurement's fields that exist in this shard."""
         known = self._known
         return [number for number in self._numbers.of(measurement) if known[number // _STEP]]
 
     def places(self) -> Int64s:
-        """Return the positions in the catalog of all fields that the shard has."""
+        """Return the catalog indexes of all fields that exist in this shard."""
         return self._known.places()
 
     def fix_type(self, measurement: str, key: str, field_type: FieldType) -> FieldType:
-        """The type of a field, which is the given one if it is new."""
+        """Return the established type of a field, registering ``field_type`` if the field is new."""
         types = self.of(measurement)
         fixed = types.get(key)
         if fixed is None:
@@ -54,19 +54,19 @@ class ShardFields:
         return fixed
 
     def fix_types(self, measurement: str, types: Mapping[str, FieldType]) -> None:
-        """As ``fix_type`` for several fields."""
+        """Register the types of the given fields. Existing fields keep their established types."""
         for key, field_type in types.items():
             self.fix_type(measurement, key, field_type)
 
     def fix_numbers(self, fields: Int64s) -> list[int]:
-        """As ``fix_type`` for fields by number; returns those whose key has another type."""
+        """Register fields by ID, and return the IDs whose key already has a different type in this shard."""
         places = fields // _STEP
         if self._known.are_all_set(places):
             return []
         new = fields[~self._known.are_set(places)]
         retyped, types, numbers = self._numbers.retyped, self._types, self._numbers
         if not types and retyped.isdisjoint(new.tolist()):
-            # A shard that is opened: its files may have thousands of fields.
+            # Fast path for opening a shard, whose files may contain thousands of fields.
             self._known[new // _STEP] = 1
             return []
         plain: list[int] = []
@@ -74,7 +74,7 @@ class ShardFields:
         for number in new.tolist():
             is_plain = number not in retyped and numbers.field(number).measurement not in types
             (plain if is_plain else contested).append(number)
-        # First, because the types of a measurement are made of the fields that are known.
+        # Mark these first, because ``fix_type`` builds a measurement's type map from the marked fields.
         self._known[np.array(plain, np.int64) // _STEP] = 1
         others = []
         for number in contested:
@@ -84,16 +84,16 @@ class ShardFields:
         return others
 
     def refused(self) -> list[int]:
-        """Numbers of fields whose keys may have another type here; their values do not count."""
+        """Return the IDs of the fields whose values are ignored because their key may have another type here."""
         return [number for number in self._numbers.retyped if not self._known[number // _STEP]]
 
     def check(self, fields: Int64s) -> None:
-        """Raise FieldTypeConflict when the key of a field has another type here; fields seen first get theirs fixed."""
+        """Register new fields by ID, and raise FieldTypeConflict if a key already has a different type."""
         for number in self.fix_numbers(fields):
             measurement, key, field_type = self._numbers.field(number)
             raise FieldTypeConflict(type_conflict(measurement, key, field_type, self.of(measurement)[key]))
 
     def forget(self, measurement: str) -> None:
-        """Forget the fields of a measurement."""
+        """Remove all fields of a measurement from this shard's field set."""
         self._known[np.array(self._numbers.of(measurement), np.int64) // _STEP] = 0
         self._types.pop(measurement, None)

@@ -1,4 +1,4 @@
-"""ShardSeries: which series of a measurement a shard has."""
+"""Tracks which series of a measurement exist in a shard."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ _FEW = 16
 
 
 class ShardSeries:
-    """The series of one measurement that a shard has, by their numbers in an index that several shards share.
+    """The set of a measurement's series that exist in one shard, stored as IDs from the shared catalog.
 
-    The shard's lock guards every method that adds. ``count``: number of series.
+    Methods that add series require the shard's lock. ``count`` is the number of series.
     """
 
     __slots__ = ("_few", "_marks", "_tags", "_untagged", "count", "entry")
@@ -25,24 +25,24 @@ class ShardSeries:
         self.count = 0
         self._tags: set[str] = set()
         self._untagged: list[int] = []
-        # Most of thousands of measurements have one series: a set is made in a tenth of the time of an array.
+        # Start with a set: most measurements have one series, and a set is ten times cheaper to create than an array.
         self._few: set[int] = set()
         self._marks: Bools | None = None
 
     @property
     def tags(self) -> set[str]:
-        """Tag keys that a series may have; not to be changed."""
+        """The tag keys that may occur in these series. Callers must not modify the set."""
         if self._untagged:
             self._tags.update(self.entry.tag_keys(np.array(self._untagged, dtype=np.int64)))
             self._untagged = []
         return self._tags
 
     def add_tags(self, tags: Iterable[str]) -> None:
-        """Note tag keys of series that have no numbers yet."""
+        """Record the tag keys of series that have not been indexed yet."""
         self._tags.update(tags)
 
     def number(self, key: bytes) -> int:
-        """Number of a series, which the shard has from now on; raises CorruptData for bytes that are no series key."""
+        """Add a series to the shard and return its ID. Raises CorruptData if ``key`` is invalid."""
         number = self.entry.number(key)
         if number not in self._few and not (
             self._marks is not None and number < len(self._marks) and self._marks[number]
@@ -51,15 +51,15 @@ class ShardSeries:
         return number
 
     def numbers(self, keys: Sequence[bytes]) -> Int64s:
-        """As ``number`` for several series, in their order."""
-        if len(keys) <= _FEW:  # arrays take longer to make than so many look-ups
+        """Add several series to the shard and return their IDs in the same order."""
+        if len(keys) <= _FEW:  # for so few keys, individual lookups are cheaper than array operations
             return np.array([self.number(key) for key in keys], dtype=np.int64)
         numbers = self.entry.numbers(keys)
         self.add(numbers)
         return numbers
 
     def add(self, numbers: Int64s) -> None:
-        """Note that the shard has some series."""
+        """Record that the series with the given IDs exist in the shard."""
         marks = self._marks
         if marks is None:
             self._add_new(set(numbers.tolist()) - self._few)
@@ -78,7 +78,7 @@ class ShardSeries:
         needed = max(everything, default=-1) + 1
         marks = np.zeros(0, dtype=np.bool_) if self._marks is None else self._marks
         if needed > len(marks):
-            # Readers go on with the array that they have.
+            # Concurrent readers continue to use the old array.
             larger = np.zeros(max(needed, len(marks) * 3 // 2), dtype=np.bool_)
             larger[: len(marks)] = marks
             marks = larger
@@ -87,7 +87,7 @@ class ShardSeries:
         self._few = set()
 
     def mask(self) -> Bools:
-        """By number whether the shard has a series; none of those beyond its end."""
+        """Return a mask of the series IDs that exist in the shard. IDs beyond the mask's length are absent."""
         if self._marks is not None:
             return self._marks
         few = list(self._few)
