@@ -98,7 +98,7 @@ class IndexRelease:
                 except CompactionStopped:
                     is_settled = False
                 except Exception as error:  # the other catalogs must still be released
-                    is_settled, failure = False, f"the memory of the series index cannot be released: {error}"
+                    is_settled, failure = False, f"cannot release series index memory: {error}"
             self.failure = failure
             needed_bytes = sum(map(_size_bytes, _by_catalog(list(active))))
             is_over = needed_bytes >= self._memory.limit_bytes * FULL_FRACTION
