@@ -1,14 +1,14 @@
-"""InfluxQL 1.x: text to syntax tree and back, without executing anything.
+"""Parse InfluxQL 1.x into a syntax tree and format the tree as text, without executing anything.
 
-``parser/`` turns text into statements (``ast``, ``ast_show``), ``format/`` prints any node in its normal form, which
-parses back to the same tree: column names, SHOW QUERIES, error messages and the stored text of continuous queries come
-from there. Error texts and their positions are those of InfluxDB 1.x, because clients compare them.
+``parser/`` turns a query into statements (``ast``, ``ast_show``). ``format/`` formats any node in a normalized form
+that parses back to the same tree; that form is used for column names, SHOW QUERIES, error messages and stored
+continuous queries. Error messages and their positions match InfluxDB 1.x, because clients compare them.
 
-Queries build on four more modules: ``where`` splits a condition into a time range and the rest, ``constant_folding``
-computes ``now() - 1h``, ``privileges`` lists the privileges that a statement needs, and ``statement_cache`` parses each
-query shape only once.
+Query execution relies on four more modules: ``where`` splits a condition into a time range and the remaining condition,
+``constant_folding`` evaluates expressions such as ``now() - 1h``, ``privileges`` lists the privileges that a statement
+requires, and ``statement_cache`` parses each query shape only once.
 
-Everything here is pure: time arrives as an argument.
+The package performs no I/O. The current time is passed as an argument.
 """
 
 from dsdbd.influxql.format import statements as _complete  # noqa: F401  registers the statements with to_text

@@ -1,7 +1,8 @@
-"""The syntax tree of InfluxQL 1.x: immutable values, one class per statement and per kind of expression.
+"""The InfluxQL 1.x syntax tree: immutable nodes, with one class per kind of statement and expression.
 
-Conventions: an absent name is ``None``; durations and times are int64 nanoseconds (``_ns``); a limit or offset of 0
-means "not given", as in InfluxDB 1.x. ``dsdbd.influxql.format.expressions.to_text`` prints any node in its normal form.
+An omitted name is ``None``. Durations and timestamps are int64 nanoseconds (suffix ``_ns``). A limit or offset of 0
+means that the clause was omitted, as in InfluxDB 1.x. ``dsdbd.influxql.format.expressions.to_text`` formats any node in
+normalized form.
 """
 
 from __future__ import annotations
@@ -39,19 +40,19 @@ class NumberLiteral(msgspec.Struct, frozen=True):
 
 
 class IntegerLiteral(msgspec.Struct, frozen=True):
-    """A whole number within int64."""
+    """An integer literal in the int64 range."""
 
     value: int
 
 
 class UnsignedLiteral(msgspec.Struct, frozen=True):
-    """A whole number above int64 and within uint64."""
+    """An integer literal that is too large for int64 but fits in uint64."""
 
     value: int
 
 
 class StringLiteral(msgspec.Struct, frozen=True):
-    """A single-quoted string, without quotes and escapes."""
+    """A string literal, stored without its quotes and with escape sequences resolved."""
 
     value: str
 
@@ -63,19 +64,19 @@ class BooleanLiteral(msgspec.Struct, frozen=True):
 
 
 class DurationLiteral(msgspec.Struct, frozen=True):
-    """A length of time in nanoseconds, such as ``1h30m``."""
+    """A duration literal such as ``1h30m``, stored in nanoseconds."""
 
     value_ns: int
 
 
 class TimeLiteral(msgspec.Struct, frozen=True):
-    """A point in time in nanoseconds since the epoch; made by reduction, printed as a quoted RFC3339 string."""
+    """A timestamp in nanoseconds since the epoch, produced by constant folding and formatted as RFC 3339."""
 
     value_ns: int
 
 
 class RegexLiteral(msgspec.Struct, frozen=True):
-    """A regular expression in RE2 syntax, without slashes; ``/`` inside is not escaped here."""
+    """A regular expression in RE2 syntax, stored without its delimiters and with ``/`` unescaped."""
 
     pattern: str
 
@@ -93,13 +94,13 @@ class Wildcard(msgspec.Struct, frozen=True):
 
 
 class Distinct(msgspec.Struct, frozen=True):
-    """``DISTINCT name`` without parentheses; ``distinct(name)`` is a Call."""
+    """``DISTINCT name`` without parentheses. The form ``distinct(name)`` is parsed as a ``Call``."""
 
     name: str
 
 
 class Call(msgspec.Struct, frozen=True):
-    """A function call; the name is in lower case."""
+    """A function call. The function name is stored in lowercase."""
 
     name: str
     args: tuple[Expr, ...] = ()
@@ -146,7 +147,7 @@ class Measurement(msgspec.Struct, frozen=True):
 
     @property
     def is_back_reference(self) -> bool:
-        """True for ``:MEASUREMENT``, which stands for each source's own name."""
+        """True for ``:MEASUREMENT``, which refers to the name of each source measurement."""
         return not self.name and self.regex is None
 
 
@@ -167,7 +168,7 @@ class Field(msgspec.Struct, frozen=True):
 
 
 class SortField(msgspec.Struct, frozen=True):
-    """One part of ORDER BY; the name is empty in ``ORDER BY DESC``."""
+    """A sort key of an ORDER BY clause. The name is empty for ``ORDER BY DESC``."""
 
     name: str = ""
     ascending: bool = True
@@ -184,11 +185,11 @@ class FillKind(enum.StrEnum):
 
 
 class Statement(msgspec.Struct, frozen=True):
-    """Base of every statement."""
+    """Base class of all InfluxQL statements."""
 
 
 class Select(Statement, frozen=True):
-    """SELECT; ``dimensions`` are the expressions of GROUP BY, ``timezone`` is the name given to ``tz()``."""
+    """A SELECT statement. ``dimensions`` holds the GROUP BY expressions and ``timezone`` the ``tz()`` argument."""
 
     fields: tuple[Field, ...]
     sources: tuple[Source, ...]
@@ -206,7 +207,7 @@ class Select(Statement, frozen=True):
 
     @property
     def ascending(self) -> bool:
-        """Direction of time in the answer."""
+        """True if the result is sorted by ascending time."""
         return not self.sort or self.sort[0].ascending
 
 
@@ -218,14 +219,14 @@ class Explain(Statement, frozen=True):
 
 
 class Delete(Statement, frozen=True):
-    """DELETE [FROM …] [WHERE …]; at least one of both is given."""
+    """DELETE [FROM …] [WHERE …]. At least one of the two clauses is present."""
 
     sources: tuple[Source, ...] = ()
     condition: Expr | None = None
 
 
 class DropSeries(Statement, frozen=True):
-    """DROP SERIES [FROM …] [WHERE …]; at least one of both is given."""
+    """DROP SERIES [FROM …] [WHERE …]. At least one of the two clauses is present."""
 
     sources: tuple[Source, ...] = ()
     condition: Expr | None = None
@@ -248,14 +249,17 @@ class AlterMeasurement(Statement, frozen=True):
 
 
 class PolicyOptions(msgspec.Struct, frozen=True):
-    """Attributes of CREATE DATABASE … WITH; ``None`` where not given, a duration of 0 is INF."""
+    """The options of CREATE DATABASE … WITH. An omitted option is ``None``, and a duration of 0 means INF."""
 
     duration_ns: int | None = None
     replication: int | None = None
     shard_duration_ns: int | None = None
     name: str | None = None
     consistency: str | None = None
-    """any, one, quorum or all; here and below the empty text is CONSISTENCY DEFAULT, which takes a level back."""
+    """The write consistency level: any, one, quorum or all.
+
+    In every statement with this option, an empty string means CONSISTENCY DEFAULT, which clears the level.
+    """
 
 
 class CreateDatabase(Statement, frozen=True):
@@ -266,14 +270,17 @@ class CreateDatabase(Statement, frozen=True):
 
 
 class DropDatabase(Statement, frozen=True):
-    """DROP DATABASE name [NOW]; ``now``, here and below: free the space at once, UNDROP is not possible."""
+    """DROP DATABASE name [NOW]. With NOW, the disk space is freed immediately and UNDROP is not possible."""
 
     name: str
     now: bool = False
 
 
 class CreateRetentionPolicy(Statement, frozen=True):
-    """CREATE RETENTION POLICY; a duration of 0 is INF, a shard duration of ``None`` is "choose by the duration"."""
+    """CREATE RETENTION POLICY.
+
+    A duration of 0 means INF. If the shard duration is ``None``, it is derived from the retention duration.
+    """
 
     name: str
     database: str
@@ -315,15 +322,15 @@ class DropShard(Statement, frozen=True):
 
 
 class DropDropped(Statement, frozen=True):
-    """DROP DROPPED id: free dropped data before its retention time ends; a statement of DSDB only."""
+    """DROP DROPPED id, a DSDB extension that permanently deletes dropped data before its retention time ends."""
 
     dropped_id: int
 
 
 class Undrop(Statement, frozen=True):
-    """UNDROP id [AS name], or as the classes below name it; statements of DSDB only.
+    """UNDROP id [AS name], a DSDB extension that restores dropped data.
 
-    ``target``: another name, of a database or else of a retention policy.
+    ``target`` is the name to restore under: a database name for a dropped database, otherwise a retention policy name.
     """
 
     dropped_id: int
@@ -353,7 +360,7 @@ class UndropShard(Statement, frozen=True):
 
 
 class ServerRole(enum.StrEnum):
-    """The role whose registration DROP … SERVER removes; ANY is the role that has the id."""
+    """The role that DROP … SERVER removes. ANY selects whichever role the node ID belongs to."""
 
     ANY = ""
     META = "META"
@@ -372,7 +379,7 @@ class DropServer(Statement, frozen=True):
 
 
 class Privilege(enum.StrEnum):
-    """A right on a database, in the words of GRANT."""
+    """A database privilege, spelled as in GRANT."""
 
     NONE = "NO PRIVILEGES"
     READ = "READ"
@@ -433,7 +440,7 @@ class RevokeAdmin(Statement, frozen=True):
 
 
 class CreateContinuousQuery(Statement, frozen=True):
-    """CREATE CONTINUOUS QUERY; ``resample_*_ns`` are 0 where not given."""
+    """CREATE CONTINUOUS QUERY. The ``resample_*_ns`` fields are 0 if omitted."""
 
     name: str
     database: str

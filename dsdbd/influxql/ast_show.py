@@ -35,11 +35,11 @@ class ShowQueries(Statement, frozen=True):
 
 
 class ShowRepairs(Statement, frozen=True):
-    """SHOW REPAIRS, a statement of DSDB only."""
+    """SHOW REPAIRS, a DSDB extension."""
 
 
 class ShowDropped(Statement, frozen=True):
-    """SHOW DROPPED, a statement of DSDB only."""
+    """SHOW DROPPED, a DSDB extension."""
 
 
 class ShowContinuousQueries(Statement, frozen=True):
@@ -136,7 +136,7 @@ class ShowFieldKeys(Statement, frozen=True):
 
 
 class ShowCardinality(Statement, frozen=True):
-    """Clauses of the cardinality statements without WITH KEY."""
+    """Base class of the SHOW … CARDINALITY statements that have no WITH KEY clause."""
 
     exact: bool = False
     database: str | None = None
@@ -180,7 +180,7 @@ class ShowTagValuesCardinality(Statement, frozen=True):
 FromStatement: TypeAlias = (
     ShowSeries | ShowTagKeys | ShowTagValues | ShowFieldKeys | ShowCardinality | ShowTagValuesCardinality
 )
-"""Statements with ``sources``."""
+"""The SHOW statements that accept a FROM clause."""
 
 SchemaStatement: TypeAlias = ShowMeasurements | FromStatement
-"""Statements about measurements, series, tags and fields, answered by shards; the others are about the cluster."""
+"""The SHOW statements about measurements, series, tags and fields, which read shards rather than metadata."""

@@ -1,10 +1,10 @@
 """Constant folding: ``now() - 1h``, ``2 + 3`` and ``'2020-01-01' + 1d`` become literals, as in InfluxDB 1.x.
 
-``today()`` is the last midnight in the zone of the statement, and ``today() - 1d`` the one before, whatever the clock
-did in between.
+``today()`` is the most recent midnight in the statement's time zone, and ``today() - 1d`` is the previous midnight,
+even across a daylight saving time change.
 
-Expressions that are not constant stay as they are, and so do results outside of int64 (1.x wraps around silently
-there).
+Non-constant expressions are left unchanged. So are expressions whose result would overflow int64, where InfluxDB 1.x
+silently wraps around.
 """
 
 from __future__ import annotations
@@ -58,13 +58,12 @@ _COMPARE: Final[dict[str, Callable[[float, float], bool]]] = {
 
 
 def fold_constants(expr: Expr, now_ns: int | None = None, zone: tzinfo | None = None) -> Expr:
-    """Compute every constant part of an expression, and remove parentheses around the whole.
+    """Evaluate the constant subexpressions of an expression and remove its outer parentheses.
 
     Args:
-        expr: any expression.
-        now_ns: value of ``now()``; with ``None`` the call stays, and so does ``today()``.
-        zone: time zone of ``today()``, and of strings that name none where they are read as times; UTC with ``None``.
-
+        expr: The expression to fold.
+        now_ns: The value of ``now()``. If ``None``, ``now()`` and ``today()`` are not evaluated.
+        zone: The time zone for ``today()`` and for timestamp strings without an offset. ``None`` means UTC.
     """
     reduced = _fold(expr, now_ns, zone)
     return reduced.expr if isinstance(reduced, ParenExpr) else reduced
@@ -143,7 +142,7 @@ def _fold_strings(op: str, left: str, right: str, zone: tzinfo | None) -> Expr:
     if op == "+":
         return StringLiteral(left + right)
     left_ns, right_ns = _as_time(StringLiteral(left), zone), _as_time(StringLiteral(right), zone)
-    # Two spellings of one time are equal.
+    # Two strings that denote the same timestamp compare equal.
     same = left == right if left_ns is None or right_ns is None else left_ns == right_ns
     return BooleanLiteral(same == (op == "="))
 
@@ -209,7 +208,7 @@ def _fold_integers(op: str, left: int, right: int) -> int | None:
 
 
 def _divide_toward_zero(left: int, right: int) -> int:
-    """Integer division rounded toward zero; division by zero gives 0."""
+    """Divide two integers, rounding toward zero. Division by zero returns 0."""
     if right == 0:
         return 0
     quotient = abs(left) // abs(right)
@@ -217,7 +216,7 @@ def _divide_toward_zero(left: int, right: int) -> int:
 
 
 def _fold_scaled_duration(op: str, left_ns: int, right: float) -> Expr | None:
-    """A duration multiplied or divided by a number, of which 1.x uses the whole part."""
+    """Multiply or divide a duration by a number, truncating the number to an integer as InfluxDB 1.x does."""
     factor = math.trunc(right)
     if op == "*":
         return _duration_literal(left_ns * factor)
@@ -237,7 +236,7 @@ def _duration_literal(value_ns: int) -> DurationLiteral | None:
 
 
 def _as_time(expr: Expr, zone: tzinfo | None) -> int | None:
-    """Nanoseconds of a time literal, or of a string that looks like a time."""
+    """Return a time literal or timestamp string in nanoseconds, or None for any other expression."""
     if isinstance(expr, TimeLiteral):
         return expr.value_ns
     if isinstance(expr, StringLiteral) and looks_like_time(expr.value):
@@ -249,7 +248,7 @@ def _as_time(expr: Expr, zone: tzinfo | None) -> int | None:
 
 
 def _as_duration(expr: Expr) -> int | None:
-    """Nanoseconds of a duration; an integer next to a time counts nanoseconds."""
+    """Return a duration or integer literal in nanoseconds, or None for any other expression."""
     match expr:
         case DurationLiteral(value_ns) | IntegerLiteral(value_ns):
             return value_ns
@@ -258,10 +257,10 @@ def _as_duration(expr: Expr) -> int | None:
 
 
 def _fold_times(op: str, lhs: Expr, rhs: Expr, zone: tzinfo | None) -> Expr | None:
-    """Arithmetic and comparison with a time on at least one side."""
+    """Fold an arithmetic operation or comparison in which at least one operand is a timestamp."""
     match lhs, rhs:
         case IntegerLiteral(left_ns), DurationLiteral(right_ns) if op in {"+", "-"}:
-            # An integer before a duration is a time since the epoch.
+            # An integer to the left of a duration is a timestamp in nanoseconds since the epoch.
             return TimeLiteral(left_ns + right_ns if op == "+" else left_ns - right_ns)
         case _:
             pass

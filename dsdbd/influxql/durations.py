@@ -1,4 +1,4 @@
-"""Parses and prints durations of InfluxQL: ``1h30m``, ``90m``, ``1w``."""
+"""Parsing and formatting of InfluxQL durations such as ``1h30m``, ``90m`` and ``1w``."""
 
 from __future__ import annotations
 
@@ -16,18 +16,17 @@ UNIT_NS: Final = {
     "d": 86_400_000_000_000,
     "w": 604_800_000_000_000,
 }
-"""Nanoseconds of every unit."""
+"""The length of each duration unit in nanoseconds."""
 _PRINTED = ("w", "d", "h", "m", "s", "ms", "u", "ns")
 _PART = re.compile(r"([0-9]+)(ns|ms|[uµsmhdw])")
 _MAX_NS = 2**63 - 1
 
 
 def parse_duration(text: str) -> int:
-    """Nanoseconds of a duration without sign, in one unit or several.
+    """Parse an unsigned duration with one or more units and return it in nanoseconds.
 
     Raises:
-        ValueError: with the words of InfluxDB 1.x, when it is not a duration or exceeds int64.
-
+        ValueError: The string is not a duration or exceeds int64. The message matches InfluxDB 1.x.
     """
     total_ns, offset = 0, 0
     while offset < len(text):
@@ -44,7 +43,7 @@ def parse_duration(text: str) -> int:
 
 
 def format_duration(value_ns: int) -> str:
-    """Print a duration in the largest unit that divides it; zero is ``0s``."""
+    """Format a duration in the largest unit that divides it evenly. Zero is formatted as ``0s``."""
     if value_ns == 0:
         return "0s"
     unit = next(unit for unit in _PRINTED if value_ns % UNIT_NS[unit] == 0)

@@ -1,9 +1,9 @@
-"""Privileges that a user needs to run a statement.
+"""The privileges that a user needs to run each statement.
 
-They follow InfluxDB 1.x, and are stricter where 1.x leaves a hole: its exact cardinality statements without FROM need
-no privilege, a continuous query that writes into its own database needs only READ, and WRITE is enough to delete every
-point. Here WRITE only adds points, DELETE and DROP SERIES need ALL on the database, and dropping measurements, shards,
-retention policies or databases needs an administrator.
+The rules follow InfluxDB 1.x but close several gaps. In InfluxDB, exact cardinality statements without FROM need no
+privilege, a continuous query that writes into its own database needs only READ, and WRITE is enough to delete every
+point. In DSDB, WRITE only allows adding points, DELETE and DROP SERIES require ALL on the database, and only an
+administrator can drop measurements, shards, retention policies or databases.
 """
 
 from __future__ import annotations
@@ -40,10 +40,10 @@ _NEED_READ_NAMED_DATABASE: Final = (
 
 
 def required_privileges(statement: ast.Statement) -> tuple[RequiredPrivilege, ...]:
-    """Return the privileges a user needs for a statement; every one of them is required.
+    """Return all the privileges that a user must hold to run a statement.
 
-    SHOW DATABASES needs none, because it filters its answer, and neither does KILL QUERY, with which users end their
-    own queries only. A statement that is unknown here needs an administrator.
+    SHOW DATABASES requires none because its result is filtered, and KILL QUERY requires none because users can only
+    kill their own queries. Any statement without an explicit rule requires an administrator.
     """
     match statement:
         case ast.Select():

@@ -1,11 +1,11 @@
-"""Caches parsed statements by their shape, because dashboards repeat them with other times, tag values and patterns.
+"""A cache of parsed statements keyed by query shape, for dashboards that repeat queries with new values.
 
-The shape of a query is its text without its parameters: strings, regular expressions after ``=~`` and ``!~``, numbers
-of at least ten digits, and quoted measurement names. A shape is parsed once with a unique marker in place of each
-parameter. If every marker becomes a complete literal of the syntax tree, any other value of the same kind is a complete
-token as well, and it only has to be inserted into the tree. All other queries are cached by their exact text.
+The shape of a query is its text without its parameters. The parameters are strings, regular expressions after ``=~``
+and ``!~``, numbers of at least ten digits, and quoted measurement names. A shape is parsed once with a unique marker in
+place of each parameter. If every marker becomes a complete literal in the syntax tree, any other value of the same kind
+is also a complete token and can be inserted directly into the tree. All other queries are cached by their exact text.
 
-An entry depends on nothing but its key, so it is never invalidated.
+An entry depends only on its key, so entries are never invalidated.
 """
 
 from __future__ import annotations
@@ -47,21 +47,20 @@ _FIRST_MARKER: Final = 9_100_000_000_000_000_001
 _MAX_INT64: Final = 2**63 - 1
 _SCALARS: Final = frozenset({str, int, float, bool})
 _BYTES_PER_CHAR: Final = 60
-"""An upper bound on the memory of a syntax tree."""
+"""An upper bound on the memory that a syntax tree uses per character of the query."""
 _ENTRY_BYTES: Final = 1_000
 
 _cache: Final[BoundedCache[Hashable, _Binder]] = BoundedCache(MAX_STATEMENT_CACHE_BYTES)
 
 
 def parse(text: str, params: Mapping[str, object] | None = None) -> _Statements:
-    """Return the statements that ``dsdbd.influxql.parser.statements.parse`` returns. Thread-safe.
+    """Parse a query like ``dsdbd.influxql.parser.statements.parse``, using a thread-safe cache.
 
     Statements are immutable, so callers may share them. Only SELECT and the SHOW statements about stored points are
-    cached: some others contain passwords, and none is frequent.
+    cached. Other statements are infrequent, and some contain passwords.
 
     Raises:
         QueryParseError: The query is invalid. Errors are not cached.
-
     """
     if len(text) > MAX_CACHED_STATEMENT_CHARS:
         return parse_text(text, params)
@@ -103,7 +102,7 @@ def _size_bytes(text: str) -> int:
 
 
 def _key_of_params(params: Mapping[str, object]) -> str | None:
-    """Return the cache key of bound parameters; None if they are long or are not plain values."""
+    """Return the cache key for bound parameters, or None if they are too long or are not plain values."""
     if type(params) is not dict:
         return None
     for value in params.values():
@@ -115,7 +114,10 @@ def _key_of_params(params: Mapping[str, object]) -> str | None:
 
 
 def _shape_binder(parts: Sequence[str], statements: _Statements) -> _Binder:
-    """Return the binder of a shape. ``parts`` alternates between fixed text and parameters."""
+    """Return a function that builds the statements of a query shape from parameter values.
+
+    ``parts`` alternates between fixed text and parameters.
+    """
     values = parts[1::2]
     if not values:
         return lambda _: statements
@@ -151,7 +153,10 @@ def _marker(value: str, number: int) -> tuple[str, object]:
 
 
 def _binder(node: Any, slots: dict[object, int]) -> _Binder | None:
-    """Return the binder of a node, or None if it has no marker. Markers are removed from ``slots`` when found."""
+    """Return a function that rebuilds ``node`` with parameter values, or None if the node contains no marker.
+
+    Each marker that is found is removed from ``slots``.
+    """
     if (literal := _LITERALS.get(type(node))) is not None:
         if node not in slots:
             return None

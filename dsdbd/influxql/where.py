@@ -37,16 +37,16 @@ _MAX_INT64: Final = 2**63 - 1
 
 
 class TimeRange(msgspec.Struct, frozen=True):
-    """Times from ``min_ns`` to ``max_ns``, both included and within int64; ``None`` for no bound.
+    """An inclusive int64 time range from ``min_ns`` to ``max_ns``. A bound of ``None`` means unbounded.
 
-    A contradictory condition gives a minimum above the maximum, or a range beyond every time a point can have.
+    A contradictory condition yields a minimum above the maximum, or a range outside all valid timestamps.
     """
 
     min_ns: int | None = None
     max_ns: int | None = None
 
     def intersect(self, other: TimeRange) -> TimeRange:
-        """The range of times that are in both ranges."""
+        """Return the intersection of the two time ranges."""
         if self is ALL_TIMES or other is ALL_TIMES:
             return self if other is ALL_TIMES else other
         low, high = self.min_ns, self.max_ns
@@ -58,7 +58,7 @@ class TimeRange(msgspec.Struct, frozen=True):
 
     @property
     def is_unbounded(self) -> bool:
-        """True when the condition has no comparison with time."""
+        """True if the range has neither a lower nor an upper bound."""
         return self.min_ns is None and self.max_ns is None
 
 
@@ -67,9 +67,9 @@ _TRUE, _FALSE = BooleanLiteral(True), BooleanLiteral(False)
 
 
 class TimePart(NamedTuple):
-    """A range of times, and the condition on tags and fields that holds in it; ``None`` means that every row matches.
+    """A time range and the tag and field condition that applies within it.
 
-    Constants in the condition are folded.
+    A condition of ``None`` matches every row. Constants in the condition are already folded.
     """
 
     condition: Expr | None
@@ -82,10 +82,10 @@ _EVERYTHING: Final = (TimePart(None, ALL_TIMES),)
 def split_condition(
     condition: Expr | None, now_ns: int | None, zone: tzinfo | None = None
 ) -> tuple[Expr | None, TimeRange]:
-    """The condition on tags and fields, and the time range, of all rows that ``condition`` may hold for.
+    """Return a tag and field condition and a single time range that cover every row matching ``condition``.
 
-    Where times are joined with OR both may hold for more rows; ``split_by_time`` is exact. Arguments and errors are
-    those of ``split_by_time``.
+    If time ranges are joined with OR, the result may match additional rows; use ``split_by_time`` for an exact result.
+    The arguments and exceptions are the same as for ``split_by_time``.
     """
     parts = split_by_time(condition, now_ns, zone)
     remaining = parts[0].condition
@@ -101,19 +101,18 @@ def split_condition(
 
 
 def split_by_time(condition: Expr | None, now_ns: int | None, zone: tzinfo | None = None) -> tuple[TimePart, ...]:
-    """Divide time into the ranges in which a condition is one on tags and fields only; ascending, at least one.
+    """Split a WHERE condition into disjoint time ranges, each with a condition on tags and fields only.
 
-    There are several where times are joined with OR; no time is in two, and those in which nothing matches are left
-    out.
+    The result has at least one range and is in ascending order. It has several ranges if time conditions are joined
+    with OR. Ranges in which no row can match are omitted.
 
     Args:
-        condition: the expression of WHERE, or ``None``.
-        now_ns: value of ``now()``.
-        zone: the zone of ``tz()``, for strings that name none; UTC with ``None``.
+        condition: The WHERE expression, or ``None``.
+        now_ns: The value of ``now()``.
+        zone: The ``tz()`` time zone, used for timestamp strings without an offset. ``None`` means UTC.
 
     Raises:
-        RequestError: when time is compared with an expression that is not a time, or there are too many ranges.
-
+        RequestError: ``time`` is compared with something other than a timestamp, or there are too many ranges.
     """
     if condition is None:
         return _EVERYTHING
@@ -133,11 +132,14 @@ def _without_brackets(split: tuple[Expr | None, TimeRange]) -> tuple[Expr | None
 
 
 class _SeveralRanges(Exception):
-    """Times are joined with OR."""
+    """Raised when time conditions are joined with OR, so that a single time range cannot represent them."""
 
 
 def _split_expr(expr: Expr, now_ns: int | None, zone: tzinfo | None) -> tuple[Expr | None, TimeRange]:
-    """The condition without its time comparisons, and the one range they define; raises _SeveralRanges."""
+    """Return the condition without its time comparisons, and the time range that those comparisons define.
+
+    Raises ``_SeveralRanges`` if the comparisons define more than one range.
+    """
     if type(expr) is BinaryExpr:
         op, lhs, rhs = expr.op, expr.lhs, expr.rhs
         if op == "AND" or op == "OR":
@@ -155,7 +157,7 @@ def _split_expr(expr: Expr, now_ns: int | None, zone: tzinfo | None) -> tuple[Ex
         if _is_time(lhs):
             return None, _time_range(op, _time_value(rhs, now_ns, zone))
         if type(lhs) is VarRef and type(rhs) in _CONSTANTS:
-            return expr, ALL_TIMES  # nothing in it can be computed
+            return expr, ALL_TIMES  # nothing to fold
     elif type(expr) is ParenExpr:
         remaining, times = _split_expr(expr.expr, now_ns, zone)
         if remaining is None:
@@ -176,16 +178,16 @@ def _split_expr(expr: Expr, now_ns: int | None, zone: tzinfo | None) -> tuple[Ex
 
 
 def _bounds_all(operand: Expr, remaining: Expr | None) -> bool:
-    """Whether the times in one operand of OR are the time range of all operands, where the others have none.
+    """Return True if the time range in one OR operand also applies to the operands that have no time range.
 
-    So InfluxDB 1.x reads ``host = 'a' OR host = 'b' AND time > 0``, and dashboards rely on it. It takes parentheses,
-    or a time alone, to mean that operand only.
+    InfluxDB 1.x interprets ``host = 'a' OR host = 'b' AND time > 0`` this way, and dashboards rely on it. A time range
+    applies only to its own operand if that operand is parenthesized or contains only time comparisons.
     """
     return isinstance(operand, BinaryExpr) and remaining is not None
 
 
 _Steps = list[tuple[int, Expr]]
-"""A condition by time: from each time on, up to the next, the condition without time comparisons."""
+"""A condition as a step function of time: (start timestamp, tag and field condition until the next start)."""
 
 
 def _ranges_of(condition: Expr, now_ns: int | None, zone: tzinfo | None) -> tuple[TimePart, ...]:
@@ -195,7 +197,7 @@ def _ranges_of(condition: Expr, now_ns: int | None, zone: tzinfo | None) -> tupl
     for (start, remaining), end in zip(steps, ends, strict=True):
         if remaining == _FALSE:
             continue
-        # All times have a lower bound here, because a condition without any would have none.
+        # If one range covers all timestamps, keep its lower bound to show that the query has a time condition.
         low = None if start == _MIN_INT64 and end < _MAX_INT64 else start
         times = TimeRange(low, None if end == _MAX_INT64 else end)
         parts.append(TimePart(*_without_brackets((remaining, times))))
@@ -224,7 +226,7 @@ def _steps_of(expr: Expr, now_ns: int | None, zone: tzinfo | None) -> _Steps:
 
 
 def _steps_of_any(operands: list[Expr], now_ns: int | None, zone: tzinfo | None) -> _Steps:
-    """Steps of operands that are joined with OR; see ``_bounds_all``."""
+    """Return the step function of operands joined with OR, applying the rule described in ``_bounds_all``."""
     factors = [[_steps_of(factor, now_ns, zone) for factor in _factors(operand)] for operand in operands]
     one_has_no_time = any(all(len(steps) == 1 for steps in own) for own in factors)
     bounds: list[_Steps] = []
@@ -237,7 +239,7 @@ def _steps_of_any(operands: list[Expr], now_ns: int | None, zone: tzinfo | None)
 
 
 def _factors(expr: Expr) -> list[Expr]:
-    """The operands that AND joins, through parentheses inside of the chain."""
+    """Flatten a chain of ANDs into its operands, including nested chains in parentheses."""
     if not isinstance(expr, BinaryExpr) or expr.op != "AND":
         return [expr]
     found = []
@@ -248,14 +250,14 @@ def _factors(expr: Expr) -> list[Expr]:
 
 
 def _join_all(op: str, operands: list[_Steps]) -> _Steps:
-    while len(operands) > 1:  # by halves, so that a thousand times take no million steps
+    while len(operands) > 1:  # merge pairwise to avoid quadratic time
         joined = [_join_steps(op, left, right) for left, right in zip(operands[::2], operands[1::2], strict=False)]
         operands = joined + operands[len(joined) * 2 :]
     return operands[0]
 
 
 def _operands(expr: BinaryExpr) -> list[Expr]:
-    """The operands of a chain of one operator, in order."""
+    """Return the operands of a left-associative chain of one operator, in order."""
     operands: list[Expr] = []
     rest: Expr = expr
     while isinstance(rest, BinaryExpr) and rest.op == expr.op:
@@ -288,7 +290,7 @@ def _is_time(expr: Expr) -> bool:
 
 
 def mirrored(op: str) -> str:
-    """The comparison with its sides exchanged."""
+    """Return the equivalent comparison operator for swapped operands, such as ``>`` for ``<``."""
     return _MIRRORED.get(op, op)
 
 
@@ -340,7 +342,7 @@ def _time_value(value: Expr, now_ns: int | None, zone: tzinfo | None) -> int:
 
 
 def _advice(value: Expr) -> str:
-    """What to write instead of an expression that is not a time."""
+    """Return a hint for the error message when ``time`` is compared with an expression that is not a timestamp."""
     match value:
         case BinaryExpr(_, lhs, rhs):
             return _advice(rhs if isinstance(lhs, Call | DurationLiteral | TimeLiteral) else lhs)
@@ -358,7 +360,7 @@ def _advice(value: Expr) -> str:
 
 
 def _unit_of(digits: str) -> str:
-    """The unit in which a number is a time of our century."""
+    """Guess the unit of an epoch timestamp from its number of digits, assuming a date in this century."""
     return {10: "s", 13: "ms", 16: "u"}.get(len(digits), "ns")
 
 

@@ -1,6 +1,6 @@
-"""Data model: field types, series, points as columns, tag predicates, scans, digests, line protocol.
+"""The data model: field types, series, columnar points, tag predicates, scans, digests and line protocol.
 
-Other rooms exchange these values. A write is parsed once, at the node that receives it, into ``columns``;
-``encoding`` gives the bytes that the log stores and other nodes receive. ``scan`` is the request of a query to a
-shard and its answer.
+The other packages exchange these types. The node that receives a write parses it once into ``columns`` or ``samples``.
+``encoding`` serializes points for the WAL and for other nodes. ``scan`` defines the request that a query sends to a
+shard, and the result.
 """

@@ -1,4 +1,7 @@
-"""Points as columns: the form of points everywhere, from the parser through log and storage to queries and peers."""
+"""The columnar representation of points, used by the parser, the WAL, storage, queries and replication.
+
+``dsdbd.model.samples`` defines a second representation, ``Samples``.
+"""
 
 from __future__ import annotations
 
@@ -27,12 +30,13 @@ _FIELD_TYPES = {arrow_type: field_type for field_type, arrow_type in ARROW_TYPES
 
 
 class Column(msgspec.Struct, frozen=True):
-    """One field of n rows.
+    """The values of one field for n rows.
 
-    ``values``: float64[n], int64[n] or bool[n] (NumPy), or for strings an Arrow ``string`` array of n entries; the
-    query engine also has strings as an Arrow dictionary array, null where invalid.
-    ``valid``: bool[n], False where the row has no value for the field; None when every row has one. Values at
-    invalid rows are unspecified (for strings: null or any text).
+    ``values`` is a NumPy float64, int64 or bool array of length n, or an Arrow ``string`` array for a string field. The
+    query engine also uses Arrow dictionary arrays for strings, with nulls for missing values.
+
+    ``valid`` is a bool array of length n that is False for rows without a value, or None if every row has a value. The
+    entries of ``values`` are unspecified for rows without a value (for strings, null or any string).
     """
 
     type: FieldType
@@ -43,16 +47,16 @@ class Column(msgspec.Struct, frozen=True):
         return len(self.values)
 
     def take(self, rows: Int64s) -> Column:
-        """The given rows in the given order; ``rows`` is an integer index array."""
+        """Return a column with the rows at the given indices, in that order."""
         values = self.values.take(pa.array(rows)) if self.type is FieldType.STRING else self.values[rows]
         return Column(self.type, values, None if self.valid is None else self.valid[rows])
 
     def slice(self, start: int, stop: int) -> Column:
-        """The rows from ``start`` to before ``stop``."""
+        """Return the rows from ``start`` up to, but not including, ``stop``."""
         return Column(self.type, self.values[start:stop], None if self.valid is None else self.valid[start:stop])
 
     def to_arrow(self) -> Any:
-        """An Arrow array of the same length, null where invalid."""
+        """Convert the column to an Arrow array in which missing values are null."""
         if self.type is FieldType.STRING:
             values = self.values.cast(pa.string()) if pa.types.is_dictionary(self.values.type) else self.values
             if self.valid is None:
@@ -65,7 +69,7 @@ class Column(msgspec.Struct, frozen=True):
 
     @staticmethod
     def from_arrow(array: Any) -> Column:
-        """The column of an Arrow array of one of the four types (int64, float64, bool, string; chunked or not)."""
+        """Build a column from an Arrow array or chunked array of type int64, float64, bool or string."""
         if isinstance(array, pa.ChunkedArray):
             array = array.combine_chunks() if array.num_chunks != 1 else array.chunk(0)
         field_type = _FIELD_TYPES[array.type]
@@ -79,7 +83,7 @@ class Column(msgspec.Struct, frozen=True):
 
     @staticmethod
     def missing(field_type: FieldType, rows: int) -> Column:
-        """A column in which every value is missing."""
+        """Return a column in which every value is missing."""
         if field_type is FieldType.STRING:
             values: Any = pa.nulls(rows, pa.string())
         else:
@@ -88,7 +92,7 @@ class Column(msgspec.Struct, frozen=True):
 
 
 def concat_columns(parts: list[Column]) -> Column:
-    """Join columns of one type, at least one, into one column."""
+    """Concatenate one or more columns of the same type."""
     first = parts[0]
     if len(parts) == 1:
         return first
@@ -103,12 +107,12 @@ def concat_columns(parts: list[Column]) -> Column:
 
 
 def with_values(fields: Mapping[str, Column]) -> dict[str, Column]:
-    """The columns that have a value."""
+    """Return the columns that contain at least one value."""
     return {key: column for key, column in fields.items() if column.valid is None or bool(column.valid.any())}
 
 
 def own_series(series: Sequence[bytes], series_index: Int32s) -> tuple[Sequence[bytes], Int32s]:
-    """The series that some rows use, and the position of each row's series among them."""
+    """Return only the series keys that ``series_index`` references, and the index renumbered to match."""
     if len(series) == 1 and len(series_index):
         return series, series_index
     if len(series_index) == 1:
@@ -118,13 +122,14 @@ def own_series(series: Sequence[bytes], series_index: Int32s) -> tuple[Sequence[
 
 
 class Points(msgspec.Struct, frozen=True):
-    """Points of one measurement.
+    """The points of one measurement in columnar form.
 
-    ``series``: the canonical keys of the distinct series (``dsdbd.model.series``), in any order.
-    ``series_index``: int32[n], row to position in ``series``.
-    ``time_ns``: int64[n], nanoseconds since 1970-01-01 UTC.
-    ``fields``: field key to a Column of n rows.
-    ``versions``: int64[n], the version of each row; None where that of the batch counts for all.
+    Attributes:
+        series: The canonical keys of the distinct series (see ``dsdbd.model.series``), in any order.
+        series_index: For each row, the index of its series in ``series`` (int32).
+        time_ns: For each row, the timestamp in nanoseconds since the Unix epoch (int64).
+        fields: The column for each field key.
+        versions: The version of each row (int64), or None if the batch version applies to all rows.
     """
 
     measurement: str
@@ -138,7 +143,7 @@ class Points(msgspec.Struct, frozen=True):
         return len(self.time_ns)
 
     def take(self, rows: Int64s) -> Points:
-        """The given rows in the given order; ``series`` keeps its entries, used or not."""
+        """Return the rows at the given indices, in that order, keeping unused entries in ``series``."""
         fields = {key: column.take(rows) for key, column in self.fields.items()}
         return Points(
             self.measurement,
@@ -150,30 +155,30 @@ class Points(msgspec.Struct, frozen=True):
         )
 
     def select(self, rows: Int64s) -> Points:
-        """The given rows in the given order; series and fields that they do not have are left out."""
+        """Return the rows at the given indices, in that order, dropping unused series and empty fields."""
         series, index = own_series(self.series, self.series_index[rows])
         fields = with_values({key: column.take(rows) for key, column in self.fields.items()})
         versions = None if self.versions is None else self.versions[rows]
         return Points(self.measurement, series, index, self.time_ns[rows], fields, versions)
 
     def slice(self, start: int, stop: int) -> Points:
-        """The rows from ``start`` to before ``stop``; series and fields that they do not have are left out."""
+        """Return the rows in the half-open range [``start``, ``stop``), dropping unused series and empty fields."""
         series, index = own_series(self.series, self.series_index[start:stop])
         fields = with_values({key: column.slice(start, stop) for key, column in self.fields.items()})
         versions = None if self.versions is None else self.versions[start:stop]
         return Points(self.measurement, series, index, self.time_ns[start:stop], fields, versions)
 
     def newest_version(self, otherwise: int) -> int:
-        """Greatest version of a row; ``otherwise`` if rows have no versions of their own, or there is no row."""
+        """Return the highest row version, or ``otherwise`` if there are no rows or no per-row versions."""
         return otherwise if self.versions is None or not len(self.versions) else int(self.versions.max())
 
 
 class Batch(msgspec.Struct, frozen=True):
-    """Points of one write for one shard, as the log stores them and replicas receive them.
+    """The points that one write adds to one shard, as stored in the WAL and sent to replicas.
 
-    ``version``: hybrid logical timestamp given by the coordinator; where series and time are equal, the field value of
-    the highest version wins, and inside one batch that of the later row. Rows that one replica gives to another have
-    versions of their own; then it is the greatest of them.
+    ``version`` is a hybrid logical timestamp assigned by the coordinator. For the same series and timestamp, the field
+    value with the highest version wins; within a batch, the later row wins. Rows copied between replicas carry per-row
+    versions, and ``version`` is then the highest row version.
     """
 
     version: int

@@ -1,1 +1,1 @@
-"""Prints statements and expressions in their normal form, as InfluxDB 1.x does."""
+"""Formatting of statements and expressions in the normalized form that InfluxDB 1.x uses."""

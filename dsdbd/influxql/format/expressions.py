@@ -1,8 +1,9 @@
-"""Prints expressions, sources and SELECT in their normal form, as InfluxDB 1.x does.
+"""Formatting of expressions, sources and SELECT statements in the normalized form of InfluxDB 1.x.
 
-Column names, SHOW QUERIES, error messages and the text of continuous queries come from here, so the printed text parses
-back to the same tree. Where 1.x prints a text with another meaning, the meaning wins: numbers keep all their digits
-(1.x cuts after three), ``a / -b`` gets parentheses, and durations of CREATE DATABASE are written like all others.
+The output is used for column names, SHOW QUERIES, error messages and stored continuous queries, so it must parse back
+to the same tree. It differs from InfluxDB 1.x only when InfluxDB's output would change the meaning: numbers keep all
+their digits (InfluxDB keeps three decimals), ``a / -b`` gets parentheses, and CREATE DATABASE durations are formatted
+like all other durations.
 """
 
 from __future__ import annotations
@@ -23,12 +24,12 @@ REDACTED: Final = "[REDACTED]"
 
 
 def quote_identifier(name: str) -> str:
-    """Print a name: bare where InfluxQL allows it, else in double quotes."""
+    """Format an identifier, adding double quotes only if InfluxQL requires them."""
     return name if is_bare_identifier(name) else f'"{_escape(name, chr(34))}"'
 
 
 def quote_string(value: str) -> str:
-    """Print a string literal."""
+    """Format a string as a single-quoted InfluxQL literal."""
     return f"'{_escape(value, chr(39))}'"
 
 
@@ -38,7 +39,7 @@ def _escape(text: str, quote: str) -> str:
 
 @singledispatch
 def to_text(node: object) -> str:
-    """Print a statement, expression, source or clause; passwords are redacted."""
+    """Format a statement, expression, source or clause as InfluxQL, with passwords redacted."""
     raise TypeError(f"{type(node).__name__} is not a node of InfluxQL")
 
 
@@ -58,7 +59,7 @@ def _(node: ast.NumberLiteral) -> str:
 
 
 def _decimal(value: float) -> str:
-    """Print all digits without an exponent and with a point, so that the text is parsed as a float again."""
+    """Format a float with all its digits, a decimal point and no exponent, so that it parses back as a float."""
     text = format(Decimal(repr(value)), "f")
     return text if "." in text else text + ".0"
 
@@ -95,7 +96,7 @@ def _(node: ast.TimeLiteral) -> str:
 
 @to_text.register
 def _(node: ast.RegexLiteral) -> str:
-    # A backslash before the closing slash would escape it: at the end, an escaped backslash is written as its code.
+    # A trailing backslash would escape the closing slash, so write trailing escaped backslashes as hex escapes.
     body = node.pattern.rstrip("\\")
     ending = "\\x5c" * ((len(node.pattern) - len(body)) // 2)
     return "/" + body.replace("/", "\\/") + ending + "/"
@@ -133,7 +134,7 @@ def _(node: ast.BinaryExpr) -> str:
     if isinstance(node.lhs, ast.BinaryExpr) and PRECEDENCE[node.lhs.op] < strength:
         lhs = f"({lhs})"
     if isinstance(node.rhs, ast.BinaryExpr) and PRECEDENCE[node.rhs.op] <= strength:
-        # AND and OR mean the same however they are grouped; long chains of them are grouped for depth.
+        # AND and OR are associative and need no parentheses. The parser rebalances long chains to limit depth.
         rhs = rhs if node.rhs.op == node.op and node.op in {"AND", "OR"} else f"({rhs})"
     return f"{lhs} {node.op} {rhs}"
 
@@ -196,27 +197,27 @@ def _fill_clause(node: ast.Select) -> str:
 
 
 def sources_clause(sources: tuple[ast.Source, ...]) -> str:
-    """FROM clause with a leading space, or the empty string; the other clause functions do the same."""
+    """Return the FROM clause with a leading space, or an empty string if there are no sources."""
     return f" FROM {', '.join(map(to_text, sources))}" if sources else ""
 
 
 def where_clause(condition: ast.Expr | None) -> str:
-    """WHERE clause."""
+    """Return the WHERE clause with a leading space, or an empty string if there is no condition."""
     return "" if condition is None else f" WHERE {to_text(condition)}"
 
 
 def group_by_clause(dimensions: tuple[ast.Expr, ...]) -> str:
-    """GROUP BY clause."""
+    """Return the GROUP BY clause with a leading space, or an empty string if there are no dimensions."""
     return f" GROUP BY {', '.join(map(to_text, dimensions))}" if dimensions else ""
 
 
 def order_by_clause(sort: tuple[ast.SortField, ...]) -> str:
-    """ORDER BY clause."""
+    """Return the ORDER BY clause with a leading space, or an empty string if there are no sort keys."""
     return f" ORDER BY {', '.join(map(to_text, sort))}" if sort else ""
 
 
 def limit_clauses(limit: int = 0, offset: int = 0, slimit: int = 0, soffset: int = 0) -> str:
-    """LIMIT, OFFSET, SLIMIT and SOFFSET clauses; those of 0 are left out."""
+    """Return the LIMIT, OFFSET, SLIMIT and SOFFSET clauses, omitting any whose value is 0."""
     counts = {"LIMIT": limit, "OFFSET": offset, "SLIMIT": slimit, "SOFFSET": soffset}
     return "".join(f" {word} {count}" for word, count in counts.items() if count)
 
@@ -225,7 +226,11 @@ def limit_clauses(limit: int = 0, offset: int = 0, slimit: int = 0, soffset: int
 
 
 def column_name(field: ast.Field) -> str:
-    """Name of a column in an answer: alias, function, field, or the names inside an expression joined by ``_``."""
+    """Return the name of a result column.
+
+    The name is the alias if there is one, otherwise the function or field name. For an arithmetic expression, the names
+    that it contains are joined with ``_``.
+    """
     return field.alias if field.alias else _expr_name(field.expr)
 
 

@@ -1,4 +1,4 @@
-"""Prints all statements except SELECT; importing this module registers them with ``to_text``."""
+"""Formatters for all statements except SELECT. Importing this module registers them with ``to_text``."""
 
 from __future__ import annotations
 

@@ -1,7 +1,9 @@
-"""Recursive-descent parser of InfluxQL 1.x.
+"""A recursive-descent parser for InfluxQL 1.x.
 
-``lexer`` cuts text into tokens, ``cursor`` steps through them and makes the errors, ``expressions`` parses by
-precedence. ``statements`` follows the first words of a statement to the function that parses the rest: those in
-``select``, ``show`` and ``ddl``. To add a statement, add its class to ``ast``, its words to the table in
-``statements``, its text to ``format.statements`` and its privilege to ``privileges``.
+``lexer`` splits the query into tokens, ``cursor`` steps through the tokens and builds error messages, and
+``expressions`` parses expressions by operator precedence. ``statements`` dispatches on the leading keywords of a
+statement to a parse function in ``select``, ``show`` or ``ddl``.
+
+To add a statement, add its class to ``ast``, its keywords to the table in ``statements``, its formatter to
+``format.statements`` and its required privilege to ``privileges``.
 """

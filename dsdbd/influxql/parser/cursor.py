@@ -1,4 +1,4 @@
-"""Token cursor: the current token, typed reads, error positions and bound parameters, shared by the whole parser."""
+"""The parser's token cursor, which reads typed values, substitutes bound parameters and positions errors."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ def _as_token(place: re.Match[str] | Token | None) -> Token:
 
 
 class Cursor:
-    """A position in the tokens of one text, with the values of bound parameters.
+    """A position in the token stream of a query, together with the values of the bound parameters.
 
-    ``kind`` and ``text`` describe the next token, which is read already; ``quoted`` is true for a name in double quotes
-    or from a parameter. Positions are computed only when an error needs them. ``operators`` counts the operators and
-    calls read so far.
+    ``kind`` and ``text`` describe the lookahead token. ``quoted`` is True if that token is a double-quoted identifier
+    or comes from a bound parameter. ``operators`` counts the operators and calls read so far. Token positions are
+    computed only when an error needs them.
     """
 
     __slots__ = (
@@ -89,7 +89,7 @@ class Cursor:
             self.quoted = group == QUOTED_NAME
 
     def _scan(self, end: int) -> None:
-        """Read a token without a common shape; it begins, white space included, at ``end``."""
+        """Scan a token that the fast-path regex does not match, starting at offset ``end`` (before any whitespace)."""
         before = self._previous
         self._lexer.resume(end, after_word=isinstance(before, re.Match) and before.lastindex == WORD)
         token = self._lexer.scan()
@@ -101,12 +101,12 @@ class Cursor:
         self._common_tokens = self._lexer.common_tokens()
 
     def peek(self) -> Token:
-        """The next token with its position; it is not consumed."""
+        """Return the next token, including its position, without consuming it."""
         return _as_token(self._next)
 
     @property
     def previous(self) -> Token:
-        """The token consumed last; there must be one."""
+        """The most recently consumed token. At least one token must have been consumed."""
         return _as_token(self._previous)
 
     def take(self) -> Token:
@@ -116,28 +116,28 @@ class Cursor:
         return token
 
     def accept(self, kind: str) -> bool:
-        """Consume the next token if it is of this kind."""
+        """Consume the next token if it is of the given kind, and return whether it was consumed."""
         if self.kind != kind:
             return False
         self.advance()
         return True
 
     def accept_word(self, word: str) -> bool:
-        """Consume the next token if it is this contextual word, in any case and unquoted."""
+        """Consume the next token if it is the given non-reserved keyword, unquoted and in any letter case."""
         if self.kind != "IDENT" or self.quoted or self.text.upper() != word:
             return False
         self.advance()
         return True
 
     def expect(self, *kinds: str) -> None:
-        """Consume tokens of these kinds in this order, or raise QueryParseError."""
+        """Consume one token of each given kind, in order, or raise QueryParseError."""
         for kind in kinds:
             if self.kind != kind:
                 raise self.expected(self.peek(), kind)
             self.advance()
 
     def adjacent(self, kind: str) -> bool:
-        """True when the next token is of this kind and follows without white space."""
+        """Return True if the next token is of the given kind and is not preceded by whitespace."""
         if self.kind != kind:
             return False
         following = self._next
@@ -148,11 +148,11 @@ class Cursor:
     # --- errors, for the caller to raise
 
     def expected(self, token: Token, *expected: str) -> QueryParseError:
-        """Error ``found …, expected …`` for a token."""
+        """Return a ``found …, expected …`` error for a token."""
         return self.error_at(f"found {token.found}, expected {', '.join(expected)}", token.at)
 
     def expected_adjacent(self, *expected: str) -> QueryParseError:
-        """Error for a token that must follow without white space; the white space is reported as found."""
+        """Return the error for a token that must not follow whitespace, reporting any whitespace as what was found."""
         token = self.peek()
         if token.space and token.kind != "EOF":
             at = token.start - len(token.space)
@@ -160,20 +160,20 @@ class Cursor:
         return self.expected(token, *expected)
 
     def error_at(self, message: str, at: int) -> QueryParseError:
-        """Error with the line and character of an offset."""
+        """Return a parse error whose message includes the line and character position of offset ``at``."""
         line, char = self._lexer.position(at)
         return self.error(f"{message} at line {line}, char {char}")
 
     def error(self, message: str) -> QueryParseError:
-        """Error without a position."""
+        """Return a parse error without a position."""
         return QueryParseError(PREFIX + message)
 
     def position(self, at: int) -> tuple[int, int]:
-        """Line and character of an offset, both from 1."""
+        """Return the 1-based line and character position of an offset."""
         return self._lexer.position(at)
 
     def enter_nesting(self) -> None:
-        """Count one more level of nesting, and raise above the limit; the caller decrements ``nesting``."""
+        """Increment the nesting depth and raise if it exceeds the limit. The caller must decrement ``nesting``."""
         self.nesting += 1
         if self.nesting > MAX_QUERY_NESTING:
             raise self.error_at(f"nested more than {MAX_QUERY_NESTING} levels deep", self.peek().at)
@@ -181,7 +181,7 @@ class Cursor:
     # --- values
 
     def identifier(self) -> str:
-        """A name, quoted or bare."""
+        """Parse a quoted or unquoted identifier."""
         if self.kind != "IDENT":
             raise self.expected(self.peek(), "identifier")
         text = self.text
@@ -189,14 +189,14 @@ class Cursor:
         return text
 
     def identifiers(self) -> tuple[str, ...]:
-        """Names separated by commas."""
+        """Parse a comma-separated list of identifiers."""
         names = [self.identifier()]
         while self.accept(","):
             names.append(self.identifier())
         return tuple(names)
 
     def string(self) -> str:
-        """A single-quoted string."""
+        """Parse a single-quoted string."""
         if self.kind != "STRING":
             raise self.expected(self.peek(), "string")
         text = self.text
@@ -204,14 +204,14 @@ class Cursor:
         return text
 
     def strings(self) -> tuple[str, ...]:
-        """Strings separated by commas."""
+        """Parse a comma-separated list of strings."""
         values = [self.string()]
         while self.accept(","):
             values.append(self.string())
         return tuple(values)
 
     def replication(self) -> int:
-        """A replication factor, 1 to 2³¹-1."""
+        """Parse a replication factor between 1 and 2³¹-1."""
         token = self._integer_token()
         if len(token.text) > 19 or not 1 <= int(token.text) <= _MAX_INT32:
             value = token.text.lstrip("0") or "0"
@@ -219,14 +219,14 @@ class Cursor:
         return int(token.text)
 
     def unsigned(self) -> int:
-        """An id within uint64."""
+        """Parse an unsigned 64-bit integer, such as a shard or node ID."""
         token = self._integer_token()
         if token.text.startswith("-") or len(token.text) > 20 or int(token.text) > _MAX_UINT64:
             raise self.error_at(f"invalid value {token.text}: must be 0 <= n <= {_MAX_UINT64}", token.at)
         return int(token.text)
 
     def count(self, clause: str) -> int:
-        """The number of LIMIT, OFFSET, SLIMIT or SOFFSET; 0 when the clause is absent. Capped to int64."""
+        """Parse a LIMIT, OFFSET, SLIMIT or SOFFSET clause and return its value, capped to int64, or 0 if absent."""
         if not self.accept(clause):
             return 0
         token = self._integer_token()
@@ -241,7 +241,7 @@ class Cursor:
         return self.take()
 
     def duration(self, *, infinite: bool = True) -> int:
-        """A duration in nanoseconds; INF, where allowed, is 0."""
+        """Parse a duration and return it in nanoseconds. If ``infinite`` is set, INF is accepted and returned as 0."""
         token = self.peek()
         if infinite and token.kind == "INF":
             self.take()
@@ -255,7 +255,7 @@ class Cursor:
             raise self.error_at(str(error), token.at) from None
 
     def regex(self) -> str | None:
-        """The pattern of a regex if the next token is one; otherwise None, and no token is consumed."""
+        """Parse a regex and return its pattern, or return None without consuming a token if no regex follows."""
         kind = self.kind
         if kind not in _BEFORE_REGEX:
             return None
@@ -278,7 +278,7 @@ class Cursor:
     # --- bound parameters
 
     def _bound_token(self, token: Token) -> Token:
-        """Replace a bound parameter by its value; a parameter without a value stays, and the parser refuses it."""
+        """Replace a bound parameter token with its value. An unbound parameter is left for the parser to reject."""
         name = token.text[1:]
         if name not in self._params:
             return token

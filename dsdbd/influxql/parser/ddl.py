@@ -1,4 +1,7 @@
-"""Parses statements that change metadata or delete data; each function starts after the words that name one."""
+"""Parsers for statements that change metadata or delete data.
+
+Each function is called after the leading keywords of its statement have been consumed.
+"""
 
 from __future__ import annotations
 
@@ -53,14 +56,14 @@ from dsdbd.influxql.parser.select import (
 _DATABASE_OPTIONS = ("DURATION", "NAME", "REPLICATION", "SHARD")
 _POLICY_OPTIONS = ("DURATION", "REPLICATION", "SHARD", "DEFAULT")
 _CONSISTENCY = "CONSISTENCY"
-"""An option of three statements. It is not a keyword, so tags and fields may have its name."""
+"""The name of the consistency option. It is not reserved, so it remains a valid tag or field name."""
 _CONSISTENCY_LEVELS = {"ANY": "any", "ONE": "one", "QUORUM": "quorum", "ALL": "all", "DEFAULT": ""}
 
 # --- databases and retention policies
 
 
 def parse_create_database(cursor: Cursor) -> CreateDatabase:
-    """CREATE DATABASE; the attributes after WITH come in any order, each once, at least one."""
+    """Parse CREATE DATABASE. WITH requires at least one option; options may appear in any order, once each."""
     name = cursor.identifier()
     if not cursor.accept("WITH"):
         return CreateDatabase(name)
@@ -84,7 +87,7 @@ def parse_create_database(cursor: Cursor) -> CreateDatabase:
 
 
 def parse_create_policy(cursor: Cursor) -> CreateRetentionPolicy:
-    """CREATE RETENTION POLICY."""
+    """Parse a CREATE RETENTION POLICY statement."""
     name = cursor.identifier()
     cursor.expect("ON")
     database = cursor.identifier()
@@ -105,7 +108,7 @@ def parse_create_policy(cursor: Cursor) -> CreateRetentionPolicy:
 
 
 def parse_alter(cursor: Cursor) -> AlterRetentionPolicy | AlterMeasurement:
-    """ALTER RETENTION POLICY, or ALTER MEASUREMENT, which errors do not list."""
+    """Parse ALTER RETENTION POLICY or ALTER MEASUREMENT. Syntax errors do not list MEASUREMENT as expected."""
     if not cursor.accept("MEASUREMENT"):
         cursor.expect("RETENTION")
         cursor.expect("POLICY")
@@ -119,7 +122,7 @@ def parse_alter(cursor: Cursor) -> AlterRetentionPolicy | AlterMeasurement:
 
 
 def parse_alter_policy(cursor: Cursor) -> AlterRetentionPolicy:
-    """ALTER RETENTION POLICY; attributes in any order, each once, at least one."""
+    """Parse ALTER RETENTION POLICY. At least one option is required; options may appear in any order, once each."""
     name = "default" if cursor.accept("DEFAULT") else cursor.identifier()
     cursor.expect("ON")
     database = cursor.identifier()
@@ -142,24 +145,24 @@ def parse_alter_policy(cursor: Cursor) -> AlterRetentionPolicy:
 
 
 def parse_drop_database(cursor: Cursor) -> DropDatabase:
-    """DROP DATABASE."""
+    """Parse a DROP DATABASE statement."""
     return DropDatabase(cursor.identifier(), now=cursor.accept_word("NOW"))
 
 
 def parse_drop_policy(cursor: Cursor) -> DropRetentionPolicy:
-    """DROP RETENTION POLICY."""
+    """Parse a DROP RETENTION POLICY statement."""
     name = cursor.identifier()
     cursor.expect("ON")
     return DropRetentionPolicy(name, cursor.identifier(), now=cursor.accept_word("NOW"))
 
 
 def parse_drop_shard(cursor: Cursor) -> DropShard:
-    """DROP SHARD."""
+    """Parse a DROP SHARD statement."""
     return DropShard(cursor.unsigned(), now=cursor.accept_word("NOW"))
 
 
 def parse_undrop(cursor: Cursor) -> Statement:
-    """UNDROP."""
+    """Parse an UNDROP statement for a database, a retention policy, a shard or the ID of a dropped object."""
     if cursor.accept("DATABASE"):
         return UndropDatabase(cursor.identifier(), _new_name(cursor))
     if cursor.accept("RETENTION"):
@@ -195,7 +198,7 @@ def _is_consistency(cursor: Cursor) -> bool:
 
 
 def _consistency_level(cursor: Cursor) -> str:
-    """The level after CONSISTENCY; the empty string for DEFAULT."""
+    """Parse the level after CONSISTENCY. DEFAULT is returned as an empty string."""
     token = cursor.take()
     level = _CONSISTENCY_LEVELS.get(token.text.upper() or token.kind)
     if level is None:
@@ -215,13 +218,13 @@ def _shard_duration(cursor: Cursor) -> int:
 
 
 def parse_delete(cursor: Cursor) -> Delete:
-    """DELETE."""
+    """Parse a DELETE statement."""
     sources, condition = _deletion(cursor)
     return Delete(sources, condition)
 
 
 def parse_drop_series(cursor: Cursor) -> DropSeries:
-    """DROP SERIES."""
+    """Parse a DROP SERIES statement."""
     sources, condition = _deletion(cursor)
     return DropSeries(sources, condition)
 
@@ -230,7 +233,7 @@ def _deletion(cursor: Cursor) -> tuple[tuple[Source, ...], Expr | None]:
     first = cursor.peek()
     sources: tuple[Source, ...] = parse_sources(cursor) if cursor.accept("FROM") else ()
     for source in sources:
-        # A deletion covers every retention policy of the selected database.
+        # A delete applies to every retention policy of the selected database.
         if isinstance(source, Measurement) and source.retention_policy:
             raise cursor.error_at("retention policy not supported", 0)
         if isinstance(source, Measurement) and source.database:
@@ -245,7 +248,7 @@ def _deletion(cursor: Cursor) -> tuple[tuple[Source, ...], Expr | None]:
 
 
 def parse_drop_server(cursor: Cursor, role: ServerRole) -> DropServer:
-    """The id and FORCE of DROP [META | DATA] SERVER."""
+    """Parse the node ID and the optional FORCE keyword of DROP [META | DATA] SERVER."""
     node_id = cursor.unsigned()
     return DropServer(node_id, role, force=cursor.accept_word("FORCE"))
 
@@ -254,7 +257,7 @@ def parse_drop_server(cursor: Cursor, role: ServerRole) -> DropServer:
 
 
 def parse_create_user(cursor: Cursor) -> CreateUser:
-    """CREATE USER."""
+    """Parse a CREATE USER statement."""
     name = cursor.identifier()
     cursor.expect("WITH", "PASSWORD")
     password = cursor.string()
@@ -265,14 +268,14 @@ def parse_create_user(cursor: Cursor) -> CreateUser:
 
 
 def parse_set_password(cursor: Cursor) -> SetPassword:
-    """SET PASSWORD FOR."""
+    """Parse a SET PASSWORD FOR statement."""
     name = cursor.identifier()
     cursor.expect("=")
     return SetPassword(name, cursor.string())
 
 
 def parse_grant(cursor: Cursor) -> Statement:
-    """GRANT."""
+    """Parse a GRANT statement."""
     privilege, token = _privilege(cursor, "TO")
     if token.kind == "TO":
         return GrantAdmin(cursor.identifier())
@@ -282,7 +285,7 @@ def parse_grant(cursor: Cursor) -> Statement:
 
 
 def parse_revoke(cursor: Cursor) -> Statement:
-    """REVOKE."""
+    """Parse a REVOKE statement."""
     privilege, token = _privilege(cursor, "FROM")
     if token.kind == "FROM":
         return RevokeAdmin(cursor.identifier())
@@ -292,7 +295,7 @@ def parse_revoke(cursor: Cursor) -> Statement:
 
 
 def _privilege(cursor: Cursor, user_word: str) -> tuple[Privilege, Token]:
-    """A privilege and the word after it: ON, or the word before the user, which only ALL allows."""
+    """Parse a privilege and the keyword after it, which must be ON or, after ALL only, ``user_word`` (TO or FROM)."""
     token = cursor.peek()
     if token.kind not in {"READ", "WRITE", "ALL"}:
         raise cursor.expected(token, "READ", "WRITE", "ALL [PRIVILEGES]")
@@ -310,7 +313,7 @@ def _privilege(cursor: Cursor, user_word: str) -> tuple[Privilege, Token]:
 
 
 def parse_create_continuous_query(cursor: Cursor) -> CreateContinuousQuery:
-    """CREATE CONTINUOUS QUERY."""
+    """Parse a CREATE CONTINUOUS QUERY statement and validate its GROUP BY and RESAMPLE intervals."""
     name = cursor.identifier()
     cursor.expect("ON")
     database = cursor.identifier()
@@ -350,14 +353,14 @@ def _resample(cursor: Cursor) -> tuple[int, int]:
 
 
 def parse_drop_continuous_query(cursor: Cursor) -> DropContinuousQuery:
-    """DROP CONTINUOUS QUERY."""
+    """Parse a DROP CONTINUOUS QUERY statement."""
     name = cursor.identifier()
     cursor.expect("ON")
     return DropContinuousQuery(name, cursor.identifier())
 
 
 def parse_create_subscription(cursor: Cursor) -> CreateSubscription:
-    """CREATE SUBSCRIPTION."""
+    """Parse a CREATE SUBSCRIPTION statement."""
     name, database, policy = _subscription_name(cursor)
     cursor.expect("DESTINATIONS")
     if cursor.peek().kind not in {"ALL", "ANY"}:
@@ -367,7 +370,7 @@ def parse_create_subscription(cursor: Cursor) -> CreateSubscription:
 
 
 def parse_drop_subscription(cursor: Cursor) -> DropSubscription:
-    """DROP SUBSCRIPTION."""
+    """Parse a DROP SUBSCRIPTION statement."""
     name, database, policy = _subscription_name(cursor)
     return DropSubscription(name, database, policy)
 
@@ -383,13 +386,13 @@ def _subscription_name(cursor: Cursor) -> tuple[str, str, str]:
 
 
 def parse_kill_query(cursor: Cursor) -> KillQuery:
-    """KILL QUERY."""
+    """Parse a KILL QUERY statement."""
     query_id = cursor.unsigned()
     return KillQuery(query_id, cursor.identifier() if cursor.accept("ON") else None)
 
 
 def parse_explain(cursor: Cursor) -> Explain:
-    """EXPLAIN [ANALYZE]."""
+    """Parse an EXPLAIN or EXPLAIN ANALYZE statement."""
     analyze = cursor.accept("ANALYZE")
     cursor.expect("SELECT")
     return Explain(parse_select(cursor), analyze)

@@ -1,4 +1,4 @@
-"""Parses expressions by precedence climbing, with the quirks of InfluxQL 1.x."""
+"""A precedence-climbing expression parser that reproduces the quirks of InfluxQL 1.x."""
 
 from __future__ import annotations
 
@@ -59,7 +59,10 @@ _COMPARING = PRECEDENCE["="]
 _MATCHING = frozenset({"=~", "!~"})
 _LONG_CHAIN = 32
 _MAX_OPERATORS = 100 * MAX_EXPRESSION_DEPTH
-"""Limit of operators without AND or OR between them; a longer chain is too deep, unless it stands in wide calls."""
+"""The maximum number of operators in an expression between two AND or OR operators.
+
+A longer chain would exceed the depth limit anyway, unless it is spread over calls with many arguments.
+"""
 
 
 def parse_expr(cursor: Cursor) -> Expr:
@@ -87,7 +90,7 @@ def _disjunction(cursor: Cursor) -> Expr:
 
 
 def parse_regex(cursor: Cursor) -> RegexLiteral | None:
-    """Parse a regex literal if the next token is one, else return None."""
+    """Parse a regex literal, or return None if the next token is not a regex."""
     pattern = cursor.regex()
     return None if pattern is None else RegexLiteral(pattern)
 
@@ -110,12 +113,12 @@ def parse_segments(cursor: Cursor, first: str | None = None) -> list[str]:
         cursor.take()
         following = cursor.peek()
         if following.kind == "EOF":
-            cursor.regex()  # 1.x checks for a regex here, which moves the position of the error
+            cursor.regex()  # InfluxDB 1.x checks for a regex here, which shifts the error position
         if following.kind in {"/", ":", "REGEX"}:
             break
         names.append("" if following.kind == "." else cursor.identifier())
     if len(names) > 3:
-        # InfluxDB 1.x gives this error no position of its own, which prints as the first character.
+        # InfluxDB 1.x reports this error at line 1, char 1.
         raise cursor.error_at(f"too many segments in {_quoted_path(names)}", 0)
     return names
 
@@ -138,7 +141,7 @@ def _conjunction(cursor: Cursor) -> Expr:
 
 
 def _join(op: str, terms: Sequence[Expr]) -> Expr:
-    """Join terms from the left; a long chain becomes a balanced tree, which has the same meaning and little depth."""
+    """Join terms left-associatively. A long chain is built as an equivalent balanced tree to limit its depth."""
     if len(terms) > _LONG_CHAIN:
         middle = len(terms) // 2
         return BinaryExpr(op, _join(op, terms[:middle]), _join(op, terms[middle:]))
@@ -149,19 +152,19 @@ def _join(op: str, terms: Sequence[Expr]) -> Expr:
 
 
 def _comparison(cursor: Cursor, left: Expr, least: int) -> Expr:
-    """Parse the operators after ``left`` whose precedence is at least ``least``, which is above that of AND."""
+    """Parse the operators after ``left`` that have precedence ``least`` or higher, which excludes AND and OR."""
     before = cursor.operators
     while (strength := PRECEDENCE.get(cursor.kind, 0)) >= least:
         op = cursor.kind
         cursor.advance()
         cursor.operators += 1
         if cursor.operators - before > _MAX_OPERATORS:
-            # A chain like this is refused anyway; a megabyte of it is not read to its end.
+            # The expression would be rejected as too deep anyway, so stop before parsing the rest of it.
             raise _too_deep(cursor)
         if op in _MATCHING:
             right: Expr = require_regex(cursor)
         elif op == "!=" and cursor.kind in {"/", "REGEX"}:
-            # The guide writes `!= /re/`; it means `!~`.
+            # Accept `!= /re/` as a synonym for `!~ /re/`, because the InfluxQL guide uses it.
             op, right = "!~", require_regex(cursor)
         else:
             right = _unary(cursor)

@@ -1,13 +1,14 @@
-"""Lexer: cuts InfluxQL text into tokens.
+"""The InfluxQL lexer.
 
-The kind of an operator or keyword is its own spelling (``<=``, ``SELECT``); other kinds are IDENT, STRING, INTEGER,
-NUMBER, DURATIONVAL, BOUNDPARAM, REGEX, TRUE, FALSE, EOF, ILLEGAL, BADSTRING, BADESCAPE and BADREGEX. Positions are
-counted as in InfluxDB 1.x, including its habits: a string or regex is reported one character before its opening quote,
-and the end of the text one character further if a word or white space runs into it. Clients and people compare error
-texts, so the habits are kept.
+The kind of an operator or keyword token is its spelling (``<=``, ``SELECT``). The other kinds are IDENT, STRING,
+INTEGER, NUMBER, DURATIONVAL, BOUNDPARAM, REGEX, TRUE, FALSE, EOF, ILLEGAL, BADSTRING, BADESCAPE and BADREGEX.
 
-One pattern (``COMMON_TOKEN``) cuts out the common shapes in one step; ``Lexer.scan`` knows all of them. A test holds
-the first to the second.
+Clients compare error messages, so positions reproduce the quirks of InfluxDB 1.x: a string or regex is reported one
+character before its opening delimiter, and the end of input is reported one character later if the query ends in a word
+or whitespace.
+
+The ``COMMON_TOKEN`` regex is a fast path for the most common tokens, and ``Lexer.scan`` handles all tokens. A test
+checks that the two agree.
 """
 
 from __future__ import annotations
@@ -30,10 +31,10 @@ _KEYWORD_TEXT = (
     "USER USERS VALUES WHERE WITH WRITE AND OR IN TRUE FALSE"
 )
 KEYWORDS: Final = frozenset(_KEYWORD_TEXT.split())
-"""Reserved words. META, DATA, SERVER, SERVERS and FORCE are contextual: only some statements give them a meaning."""
+"""The reserved keywords. META, DATA, SERVER, SERVERS and FORCE are keywords only in certain statements."""
 
 KIND_OF_WORD: Final = {word: word for word in KEYWORDS} | {word.lower(): word for word in KEYWORDS}
-"""Kinds of keywords in upper and in lower case, the two usual spellings."""
+"""Maps the uppercase and lowercase spelling of each keyword to its token kind."""
 
 COMMON_TOKEN: Final = re.compile(
     r"([ \t\n]*)(?:"
@@ -46,13 +47,13 @@ COMMON_TOKEN: Final = re.compile(
     r"|([0-9]+)(?![0-9.])"
     r"|())"
 )
-"""A token of a common shape with the white space before it; the last group is empty before any other token."""
+"""Matches a common token and its leading whitespace. For any other token, the empty last group matches."""
 WORD: Final = 2
 SYMBOL: Final = 3
 QUOTED_NAME: Final = 5
 OTHER_TOKEN: Final = 9
 KIND_OF_GROUP: Final = ("", "", "", "", "STRING", "IDENT", "NUMBER", "DURATIONVAL", "INTEGER")
-"""Kinds of the groups of ``COMMON_TOKEN`` that hold strings, names and numbers."""
+"""The token kind for each ``COMMON_TOKEN`` group that captures a string, an identifier or a number."""
 
 _SPACE = re.compile(r"[ \t\n]+")
 _WORD = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
@@ -70,7 +71,11 @@ _REGEX_BODY = re.compile(r"[^/\\\n]*(?:(?:\\/|\\)[^/\\\n]*)*")
 
 
 class Token(NamedTuple):
-    """One token; ``text`` is empty for symbols and keywords. It begins at ``start``, and errors report ``at``."""
+    """A lexical token.
+
+    ``text`` is empty for symbols and keywords. ``start`` is the offset of the token in the query, and ``at`` is the
+    offset that error messages report.
+    """
 
     kind: str
     text: str
@@ -81,12 +86,12 @@ class Token(NamedTuple):
 
     @property
     def found(self) -> str:
-        """The token as an error message shows it."""
+        """The token as it appears in an error message."""
         return visible(self.text or self.kind)
 
 
 def is_bare_identifier(name: str) -> bool:
-    """True when a name needs no quotes."""
+    """Return True if an identifier can be written without quotes."""
     return _WORD.fullmatch(name) is not None and name.upper() not in KEYWORDS
 
 
@@ -103,13 +108,13 @@ def common_token(match: re.Match[str]) -> Token:
 
 
 def _word_token(word: str, start: int, space: str) -> Token:
-    """A keyword, in any case, or a bare name."""
+    """Return the token for a keyword (case-insensitive) or an unquoted identifier."""
     upper = word.upper()
     return Token(upper, "", start, start, space) if upper in KEYWORDS else Token("IDENT", word, start, start, space)
 
 
 class Lexer:
-    """Scans tokens on demand, because only the parser knows whether a slash begins a regex or divides."""
+    """Scans tokens on demand, because only the parser knows whether a slash starts a regex or is a division."""
 
     __slots__ = ("_end_passed", "_offset", "text")
 
@@ -120,27 +125,30 @@ class Lexer:
         self._end_passed = False
 
     def position(self, at: int) -> tuple[int, int]:
-        """Line and character of an offset, both from 1."""
+        """Return the 1-based line and character position of an offset."""
         at = max(at, 0)
         return self.text.count("\n", 0, at) + 1, at - self.text.rfind("\n", 0, at)
 
     def end_after_regex_check(self) -> Token:
-        """The end of the text, after a check for a regex there, which moves the reported position."""
+        """Return the EOF token at the position that InfluxDB 1.x reports after looking for a regex at end of input."""
         self._end_passed = True
         return self._end("")
 
     def common_tokens(self) -> Iterator[re.Match[str]]:
-        """Matches of ``COMMON_TOKEN`` from the current offset on, up to one of group OTHER_TOKEN."""
+        """Return an iterator over ``COMMON_TOKEN`` matches from the current offset, valid until OTHER_TOKEN matches."""
         return COMMON_TOKEN.finditer(self.text, self._offset)
 
     def resume(self, end: int, *, after_word: bool) -> None:
-        """Continue at ``end``, where ``common_tokens`` stopped; ``after_word``: its last token was a word."""
+        """Resume scanning at offset ``end``, where ``common_tokens`` stopped.
+
+        ``after_word`` indicates that the last token was a keyword or an unquoted identifier.
+        """
         self._offset = end
         if after_word and end >= len(self.text):
             self._end_passed = True
 
     def scan(self) -> Token:
-        """The next token, after white space and comments."""
+        """Return the next token, skipping whitespace and comments."""
         space, broken = self._skip_space()
         if broken is not None:
             return broken
@@ -164,7 +172,7 @@ class Lexer:
         return Token("ILLEGAL", char, start, start, space)
 
     def scan_regex(self, start: int) -> Token:
-        r"""Read a regex whose opening slash is at ``start``; only ``\/`` is an escape, all else stays as written."""
+        r"""Scan a regex whose opening slash is at ``start``. The only escape sequence resolved is ``\/``."""
         body = _REGEX_BODY.match(self.text, start + 1)
         assert body is not None
         end = body.end()
@@ -178,7 +186,7 @@ class Lexer:
         return Token("EOF", "", length + self._end_passed, length, space)
 
     def _advance_to(self, end: int) -> None:
-        """Move to the end of a word or white space, and note whether it runs into the end of the text."""
+        """Advance past a word or whitespace, and record whether the end of the query was reached."""
         self._offset = end
         if end >= len(self.text):
             self._end_passed = True

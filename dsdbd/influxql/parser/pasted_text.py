@@ -1,4 +1,4 @@
-"""Gives a pasted statement as it was meant: without the characters that web pages, chats and word processors put in."""
+"""Normalization of the typographic quotes and spaces that web pages and word processors put in pasted queries."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from typing import Final
 
 from dsdbd.text.typed_text import SMART_QUOTED, plain_outside
 
-# A slash begins a regex where no division can be. What is never closed goes on to the end: a search for its end that
-# begins again and again would cost the square of the length.
+# A slash starts a regex wherever a division is impossible. An unterminated token matches the remaining input, because
+# searching repeatedly for its closing delimiter would take quadratic time.
 _QUOTED: Final = re.compile(
     r"""'(?:\\.|[^'\\\n])*+'?|"(?:\\.|[^"\\\n])*+"?|--[^\n]*|/\*.*?(?:\*/|\Z)"""
     r"""|(?P<before>(?:[~(,.]|\b(?:select|from|by)\b)[^'"/\w~(,.]*+)(?P<rest>/(?:\\.|[^/\\\n])++/?)|""" + SMART_QUOTED,
@@ -17,8 +17,8 @@ _QUOTED: Final = re.compile(
 
 
 def as_meant(text: str) -> str:
-    """``text`` with plain blanks and quotes outside of strings, quoted names, regexes and comments.
+    """Replace typographic spaces and quotes with ASCII, except in strings, quoted names, regexes and comments.
 
-    No other character beyond ASCII can be there but the µ of a duration, so nothing that is valid changes.
+    The only non-ASCII character that is valid elsewhere is the µ of a duration, so valid queries are unchanged.
     """
     return plain_outside(_QUOTED, text)

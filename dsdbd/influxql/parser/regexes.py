@@ -1,4 +1,4 @@
-"""Validates regular expressions, with the error texts of Go's regexp that clients of InfluxDB 1.x know."""
+"""Regular expression validation, with the error messages of Go's regexp package that InfluxDB 1.x returns."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import re2
 from dsdbd.limits import MAX_REGEX_BYTES, MAX_REGEX_CHARS, MAX_REGEX_REPETITIONS
 from dsdbd.model.predicate import literal_alternatives
 
-# RE2's C++ library words its errors differently from its Go twin.
+# Maps the error messages of the RE2 C++ library to their equivalents in Go's regexp package.
 _GO_WORDING: Final = (
     ("missing ]: ", "missing closing ]"),
     ("missing ): ", "missing closing )"),
@@ -60,14 +60,14 @@ _check_short = functools.lru_cache(maxsize=1024)(_check)
 
 
 def _repetitions(pattern: str) -> int:
-    """Number of optional parts in the pattern, every copy of a repeated part included.
+    """Return the number of optional parts in a pattern, counting each copy of a repeated part.
 
-    The compiler's time grows with the square of it.
+    The time to compile the pattern grows quadratically with this number.
     """
     if len(pattern) <= MAX_REGEX_REPETITIONS and "{" not in pattern:
         return 0
     sizes = (int(found[1][:9]) if found[1] else 1 for found in _REPETITION.finditer(pattern))
-    # RE2 has a bound of its own for each repetition, and says so.
+    # RE2 limits each individual repetition and reports its own error for a larger one.
     return sum(size if size <= MAX_REGEX_REPETITIONS else 1 for size in sizes)
 
 

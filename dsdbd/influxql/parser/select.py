@@ -1,4 +1,4 @@
-"""Parses SELECT and the clauses it shares with the SHOW statements."""
+"""The parser for SELECT and for the clauses that SELECT shares with the SHOW statements."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class IntoClause(enum.Enum):
 
 
 def parse_select(cursor: Cursor, into: IntoClause = IntoClause.OPTIONAL) -> Select:
-    """Parse a SELECT after its first word."""
+    """Parse a SELECT statement whose SELECT keyword has already been consumed."""
     fields = _fields(cursor)
     target = _into_clause(cursor, into)
     cursor.expect("FROM")
@@ -71,11 +71,10 @@ def parse_select(cursor: Cursor, into: IntoClause = IntoClause.OPTIONAL) -> Sele
 
 
 def group_by_interval_ns(select: Select) -> int:
-    """Interval of GROUP BY time(…), 0 without one.
+    """Return the GROUP BY time(…) interval in nanoseconds, or 0 if the statement does not group by time.
 
     Raises:
-        ValueError: the call has the wrong arguments.
-
+        ValueError: The arguments of ``time()`` are invalid.
     """
     for dimension in select.dimensions:
         if isinstance(dimension, Call) and dimension.name == "time":
@@ -89,7 +88,7 @@ def group_by_interval_ns(select: Select) -> int:
 
 
 def contains_call(expr: Expr) -> bool:
-    """True when the expression contains a function call."""
+    """Return True if the expression contains a function call."""
     match expr:
         case Call():
             return True
@@ -155,13 +154,13 @@ def parse_group_by(cursor: Cursor) -> tuple[Expr, ...]:
         dimensions.append(parse_regex(cursor) or parse_expr(cursor))
         if not cursor.accept(","):
             return tuple(dimensions)
-        # The guide writes a comma before fill(); it is no dimension.
+        # Accept a comma before fill(), as in the InfluxQL guide. fill() is not a dimension.
         if cursor.kind == "IDENT" and not cursor.quoted and cursor.text.lower() == "fill":
             return tuple(dimensions)
 
 
 def parse_order_by(cursor: Cursor) -> tuple[SortField, ...]:
-    """Parse the ORDER BY clause, if there is one; only time can be sorted by."""
+    """Parse the optional ORDER BY clause. Only sorting by time is supported."""
     if not cursor.accept("ORDER"):
         return ()
     cursor.expect("BY")
@@ -212,7 +211,7 @@ def _field(cursor: Cursor) -> Field:
 
 
 def _condition_operator(expr: Expr) -> str | None:
-    """The last comparison or logical operator, which a column must not have; 1.x reports that one."""
+    """Return the comparison or logical operator that InfluxDB 1.x reports as invalid in a SELECT field, if any."""
     match expr:
         case BinaryExpr(op, lhs, rhs):
             if PRECEDENCE[op] <= _CONDITION_STRENGTH:
@@ -243,7 +242,7 @@ def _into_clause(cursor: Cursor, into: IntoClause) -> Measurement | None:
 
 
 def _clause_call(cursor: Cursor, name: str) -> Call | None:
-    """Parse the call ``fill(…)`` or ``tz(…)`` if the next name is that of the clause; no other use is allowed."""
+    """Parse a ``fill(…)`` or ``tz(…)`` clause if the next identifier is ``name``; otherwise return None."""
     if cursor.kind != "IDENT" or cursor.text.lower() != name:
         return None
     expr = parse_expr(cursor)

@@ -1,4 +1,7 @@
-"""Parses the SHOW statements that have clauses; each function starts after the words that name its statement."""
+"""Parsers for the SHOW statements that have clauses.
+
+Each function is called after the leading keywords of its statement have been consumed.
+"""
 
 from __future__ import annotations
 
@@ -24,12 +27,12 @@ def parse_database(cursor: Cursor) -> str | None:
 
 
 def parse_show_measurements(cursor: Cursor) -> ShowMeasurements:
-    """SHOW MEASUREMENTS."""
+    """Parse a SHOW MEASUREMENTS statement."""
     return ShowMeasurements(parse_database(cursor), _with_measurement(cursor), *_listing_clauses(cursor))
 
 
 def parse_show_series(cursor: Cursor) -> Statement:
-    """SHOW SERIES and SHOW SERIES [EXACT] CARDINALITY."""
+    """Parse a SHOW SERIES or SHOW SERIES [EXACT] CARDINALITY statement."""
     exact = cursor.accept("EXACT")
     if cursor.accept("CARDINALITY"):
         return parse_cardinality(cursor, ShowSeriesCardinality, exact=exact)
@@ -37,7 +40,7 @@ def parse_show_series(cursor: Cursor) -> Statement:
 
 
 def parse_show_tag_keys(cursor: Cursor) -> ShowTagKeys:
-    """SHOW TAG KEYS."""
+    """Parse a SHOW TAG KEYS statement."""
     return ShowTagKeys(
         parse_database(cursor),
         _from(cursor),
@@ -48,7 +51,7 @@ def parse_show_tag_keys(cursor: Cursor) -> ShowTagKeys:
 
 
 def parse_show_field_keys(cursor: Cursor) -> ShowFieldKeys:
-    """SHOW FIELD KEYS."""
+    """Parse a SHOW FIELD KEYS statement."""
     return ShowFieldKeys(
         database=parse_database(cursor),
         sources=_from(cursor),
@@ -59,7 +62,7 @@ def parse_show_field_keys(cursor: Cursor) -> ShowFieldKeys:
 
 
 def parse_show_tag_values(cursor: Cursor) -> Statement:
-    """SHOW TAG VALUES and SHOW TAG VALUES [EXACT] CARDINALITY."""
+    """Parse a SHOW TAG VALUES or SHOW TAG VALUES [EXACT] CARDINALITY statement."""
     if cursor.peek().kind in {"EXACT", "CARDINALITY"}:
         return _tag_values_cardinality(cursor)
     database, sources = parse_database(cursor), _from(cursor)
@@ -118,6 +121,6 @@ def _with_key(cursor: Cursor) -> tuple[str, StringLiteral | RegexLiteral | ListL
         return "IN", ListLiteral(keys)
     if operator.kind in {"=~", "!~"}:
         return operator.kind, require_regex(cursor)
-    # The guide quotes the key like a string; it can mean nothing else here.
+    # Also accept a single-quoted key, as in the InfluxQL guide. It is unambiguous here.
     key = cursor.string() if cursor.peek().kind == "STRING" else cursor.identifier()
     return operator.kind, StringLiteral(key)

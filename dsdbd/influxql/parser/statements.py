@@ -1,4 +1,4 @@
-"""Parses a query text into its statements: a table of leading words leads to the parser of each statement."""
+"""The parser's entry point, which dispatches on the leading keywords of each statement in a query."""
 
 from __future__ import annotations
 
@@ -26,16 +26,15 @@ _CARDINALITY_OF: Final[Mapping[str, type[show.ShowCardinality]]] = {
 
 
 def parse(text: str, params: Mapping[str, object] | None = None) -> tuple[Statement, ...]:
-    """Parse the statements of a text in order; empty ones are skipped.
+    """Parse the statements of a query in order, skipping empty statements.
 
     Args:
-        text: statements separated by semicolons.
-        params: values of ``$name``: str, int, float, bool, or a mapping with one of the keys identifier, regex,
-            string, float, integer, duration and the value of that type.
+        text: The statements, separated by semicolons.
+        params: The values of the ``$name`` parameters. Each is a str, int, float or bool, or a single-entry mapping
+            from a type name (identifier, regex, string, float, integer or duration) to a value.
 
     Raises:
-        QueryParseError: with the message of InfluxDB 1.x, ``error parsing query: …``.
-
+        QueryParseError: The query is invalid. As in InfluxDB 1.x, the message is ``error parsing query: …``.
     """
     if len(text) > MAX_QUERY_CHARS:
         raise QueryParseError(
@@ -58,7 +57,7 @@ def parse(text: str, params: Mapping[str, object] | None = None) -> tuple[Statem
 
 
 def _statement(cursor: Cursor) -> Statement:
-    """Follow the leading words of a statement to its parser, and run it."""
+    """Parse one statement, selecting the parse function by the statement's leading keywords."""
     words: _Words = _STATEMENTS
     while True:
         word = cursor.kind if cursor.kind != "IDENT" or cursor.quoted else cursor.text.upper()
@@ -95,7 +94,7 @@ def _with_module(kind: Callable[[str | None], Statement]) -> _Parse:
     return lambda cursor: kind(cursor.string() if cursor.accept("FOR") else None)
 
 
-# The order of the words is the order in which an error lists them: that of InfluxDB 1.x, our own words among them.
+# Syntax errors list the expected keywords in this order, which is InfluxDB 1.x's with DSDB's keywords inserted.
 _STATEMENTS: Final[_Words] = {
     "SELECT": parse_select,
     "DELETE": ddl.parse_delete,
@@ -154,4 +153,4 @@ _STATEMENTS: Final[_Words] = {
     "UNDROP": ddl.parse_undrop,
 }
 _NOT_LISTED: Final = frozenset({"DROPPED", "UNDROP"})
-"""Words added after the first release; errors do not list them, because programs compare those texts."""
+"""Keywords added after the first release. Syntax errors omit them, because clients compare error messages."""
