@@ -349,7 +349,7 @@ def _advice(value: Expr) -> str:
         case VarRef(name) if looks_like_time(name):
             return f"double quotes enclose a name, so write '{name}'"
         case VarRef(name):
-            return "it is a column, and no time"
+            return "it is a column name, not a timestamp"
         case StringLiteral(text) if text.isdecimal():
             return f"write a number without quotes, and with its unit: {text}{_unit_of(text)}"
         case StringLiteral(text) if _DURATION.fullmatch(text):

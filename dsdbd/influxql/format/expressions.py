@@ -40,7 +40,7 @@ def _escape(text: str, quote: str) -> str:
 @singledispatch
 def to_text(node: object) -> str:
     """Format a statement, expression, source or clause as InfluxQL, with passwords redacted."""
-    raise TypeError(f"{type(node).__name__} is not a node of InfluxQL")
+    raise TypeError(f"{type(node).__name__} is not an InfluxQL syntax tree node")
 
 
 # --- expressions

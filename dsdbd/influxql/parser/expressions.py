@@ -75,7 +75,7 @@ def parse_expr(cursor: Cursor) -> Expr:
 
 
 def _too_deep(cursor: Cursor) -> QueryParseError:
-    return cursor.error(f"an expression is more than {MAX_EXPRESSION_DEPTH} operators deep; use fewer of them")
+    return cursor.error(f"an expression is more than {MAX_EXPRESSION_DEPTH} operators deep; use fewer operators")
 
 
 def _disjunction(cursor: Cursor) -> Expr:

@@ -40,7 +40,9 @@ def check_regex(pattern: str) -> None:
 
     """
     if len(pattern) > MAX_REGEX_CHARS:
-        raise ValueError(f"error parsing regexp: it has {len(pattern)} characters, at most {MAX_REGEX_CHARS} are read")
+        raise ValueError(
+            f"error parsing regexp: the pattern has {len(pattern)} characters, the limit is {MAX_REGEX_CHARS}"
+        )
     if len(pattern) > _MAX_CACHED_CHARS:
         _check(pattern)
     elif literal_alternatives(pattern) is None:

@@ -191,7 +191,7 @@ def _fields(cursor: Cursor) -> tuple[Field, ...]:
     while cursor.accept(","):
         fields.append(_field(cursor))
         if len(fields) > MAX_SELECT_FIELDS:
-            raise cursor.error(f"SELECT names more than {MAX_SELECT_FIELDS} fields; ask for them in several statements")
+            raise cursor.error(f"SELECT lists more than {MAX_SELECT_FIELDS} fields; split it into several statements")
     return tuple(fields)
 
 

@@ -37,9 +37,7 @@ def parse(text: str, params: Mapping[str, object] | None = None) -> tuple[Statem
         QueryParseError: The query is invalid. As in InfluxDB 1.x, the message is ``error parsing query: …``.
     """
     if len(text) > MAX_QUERY_CHARS:
-        raise QueryParseError(
-            f"{PREFIX}the query has {len(text)} characters, at most {MAX_QUERY_CHARS} are read; split it"
-        )
+        raise QueryParseError(f"{PREFIX}the query has {len(text)} characters, the limit is {MAX_QUERY_CHARS}; split it")
     try:
         text.encode()
     except UnicodeEncodeError as error:
