@@ -1,9 +1,12 @@
-"""Digests of sets of values, by which two replicas find their differences. Pure, vectorised.
+"""Digests of stored values, which two replicas compare to find their differences.
 
-A value is (series, time, field, version, value). Its hash is 64 bits, and that of a set the sum of its values' hashes
-modulo 2**64: it depends neither on the order of rows nor on how they are spread over files, and sums of parts add up.
-All is built from the finaliser of splitmix64 (Steele, Lea, Flood: Fast splittable pseudorandom number generators,
-2014). It finds differences that happen by accident; it does not resist values that were made to collide.
+A value is the tuple (series, timestamp, field, version, value) and has a 64-bit hash. The hash of a set is the sum of
+its values' hashes modulo 2**64, so it is independent of row order and file layout, and the hashes of disjoint sets can
+be added.
+
+All hashes are based on the splitmix64 finaliser (Steele, Lea, Flood: Fast splittable pseudorandom number generators,
+2014). They detect accidental differences but do not resist deliberate collisions. The functions are pure and
+vectorised.
 """
 
 from __future__ import annotations
@@ -24,24 +27,24 @@ UInt64s: TypeAlias = npt.NDArray[np.uint64]
 UInt8s: TypeAlias = npt.NDArray[np.uint8]
 
 DIGEST_FORMAT = 1
-"""Nodes compare digests of one format only."""
+"""The version of the digest format. Nodes only compare digests that have the same version."""
 TIME_RANGES = 32
-"""Number of equal parts of a shard group's time range; times outside belong to the first or last part."""
+"""The number of equal intervals in a shard group's time range. Outlying timestamps map to the first or last."""
 SERIES_BUCKETS = 32
-"""Number of parts of a measurement's series, by the upper five bits of their hashes."""
+"""The number of buckets that a measurement's series are split into, by the top five bits of the series hash."""
 CELLS = TIME_RANGES * SERIES_BUCKETS
-"""A cell is time range * SERIES_BUCKETS + series bucket."""
+"""The number of cells in a digest. A cell's index is time interval * SERIES_BUCKETS + series bucket."""
 
 _BUCKET_SHIFT = np.uint64(59)
 _GOLDEN = np.uint64(0x9E3779B97F4A7C15)
 _BY_VERSION = np.uint64(0xD1B54A32D192ED03)
 _STEP_ROWS = 65_536
-"""Rows hashed at once: they stay in the processor's cache, and nothing takes longer than a millisecond.
+"""The number of rows hashed per step, chosen so that a step fits in the CPU cache and takes under 1 ms.
 
-Fewer are no quicker, and after each step on a column a thread must wait for the interpreter lock.
+Smaller steps are not faster, and the thread must reacquire the GIL after each step on each column.
 """
 _STEP_BYTES = 256 << 10
-"""The same for text."""
+"""The number of bytes of string data hashed per step."""
 _TYPES = {
     FieldType.FLOAT: np.uint64(0x1000),
     FieldType.INTEGER: np.uint64(0x2000),
@@ -52,10 +55,12 @@ _LAST_BYTES = np.array([(1 << (8 * count)) - 1 for count in range(9)], dtype=np.
 
 
 class Grid(msgspec.Struct, frozen=True):
-    """Digest of one measurement in one shard, by cell.
+    """The digest of one measurement in one shard, split into cells by time interval and series bucket.
 
-    ``places``: uint16[k], numbers of the cells with values, ascending. ``sums``: uint64[k], of each of them.
-    ``total``: all of them, folded in with the measurement's name.
+    Attributes:
+        places: The indices of the non-empty cells, in ascending order (uint16).
+        sums: The hash sum of each non-empty cell (uint64).
+        total: A single hash of all cells and the measurement name.
     """
 
     places: npt.NDArray[np.uint16]
@@ -64,26 +69,26 @@ class Grid(msgspec.Struct, frozen=True):
 
     @staticmethod
     def of(measurement: str, cells: UInt64s) -> Grid:
-        """The grid of uint64[CELLS]."""
+        """Build a grid from a dense uint64 array with one hash sum per cell."""
         places = np.flatnonzero(cells).astype(np.uint16)
         return Grid(places, cells[places], total_of(measurement, cells))
 
     @property
     def cells(self) -> UInt64s:
-        """uint64[CELLS], a new array."""
+        """The hash sums of all cells, as a newly allocated dense uint64 array."""
         found: UInt64s = np.zeros(CELLS, dtype=np.uint64)
         found[self.places] = self.sums
         return found
 
 
 def total_of(measurement: str, cells: UInt64s) -> int:
-    """One number for all cells of a measurement; such numbers of several measurements may be added up."""
+    """Return a single hash of a measurement's name and cells. The hashes of several measurements can be added."""
     whole = np.add.reduce(cells, keepdims=True) + text_hashes(pa.array([measurement.encode()], pa.binary()))
     return int(_mix(whole)[0])
 
 
 def totals_of(measurements: Sequence[str], sums: UInt64s) -> list[int]:
-    """As ``total_of`` for many measurements, given the sum of the cells of each."""
+    """Return ``total_of`` for many measurements in one call, given the sum of each measurement's cells."""
     totals: list[int] = _mix(sums + text_hashes(pa.array(measurements, pa.string()))).tolist()
     return totals
 
@@ -98,16 +103,16 @@ def _mix(values: UInt64s) -> UInt64s:
     return values
 
 
-# --- texts
+# --- strings
 
 
 def series_hashes(keys: Sequence[bytes] | Any) -> UInt64s:
-    """uint64[n] of canonical series keys, given as bytes or as an Arrow array of strings or binaries."""
+    """Return the uint64 hash of each canonical series key, given as bytes or as an Arrow string or binary array."""
     return text_hashes(keys if isinstance(keys, pa.Array) else pa.array(keys, pa.large_binary()))
 
 
 def text_hashes(texts: Any) -> UInt64s:
-    """uint64[n] of an Arrow array of (large) strings or binaries; unspecified for nulls."""
+    """Return the uint64 hash of each entry of an Arrow string or binary array. Hashes of nulls are unspecified."""
     large = pa.types.is_large_string(texts.type) or pa.types.is_large_binary(texts.type)
     _, offsets, data = texts.buffers()
     count = len(texts)
@@ -132,11 +137,11 @@ def _text_steps(bounds: Int64s) -> Iterator[tuple[int, int]]:
 
 
 def _hash_texts(bounds: Int64s, letters: npt.NDArray[np.uint8]) -> UInt64s:
-    """Texts one after another in ``letters``: eight bytes at a time, each with its place in the text."""
+    """Hash the concatenated strings in ``letters`` eight bytes at a time, mixing in each word's position."""
     low, high = int(bounds[0]), int(bounds[-1])
     padded = np.zeros(high - low + 8, dtype=np.uint8)
     padded[: high - low] = letters[low:high]
-    # A word may begin at any byte.
+    # A word can start at any byte offset.
     words_at: UInt64s = np.ndarray((high - low + 1,), "<u8", padded, strides=(1,))
     lengths = np.diff(bounds)
     counts = (lengths + 7) >> 3
@@ -158,12 +163,15 @@ def _hash_texts(bounds: Int64s, letters: npt.NDArray[np.uint8]) -> UInt64s:
 
 
 def value_hashes(field: str, column: Column) -> UInt64s:
-    """uint64[n] of field, type and value, floats by their bits; unspecified for rows without a value."""
+    """Return a uint64 hash of the field name, type and value for each row.
+
+    Floats are hashed by their bit pattern. The hash is unspecified for rows without a value.
+    """
     return _mix(_words(column) + np.uint64(field_seed(field, column.type)))
 
 
 def _words(column: Column) -> UInt64s:
-    """uint64[n]: the bits of numbers, the hashes of texts."""
+    """Return one uint64 per row: the bit pattern of a number or boolean, or the hash of a string."""
     if column.type is FieldType.STRING:
         values = column.values
         return text_hashes(values.cast(pa.string()) if pa.types.is_dictionary(values.type) else values)
@@ -176,14 +184,15 @@ def _words(column: Column) -> UInt64s:
 
 @lru_cache(4_096)
 def field_seed(field: str, kind: FieldType) -> int:
-    """A number that differs by field key and type, so that equal values of two fields have different hashes."""
+    """Return a seed derived from the field key and type, so that equal values in two fields hash differently."""
     return int((text_hashes(pa.array([digest_key(field).encode()], pa.binary())) + _TYPES[kind])[0])
 
 
 def add_hashes(sums: UInt64s, keys: UInt64s, words: UInt64s, seed: int, valid: UInt8s | None) -> None:
-    """Add the hash of the value of each row to its sum, in place; ``keys``: of the rows, ``valid``: whether it has one.
+    """Add the hash of each row's value to ``sums`` in place.
 
-    ``compiled_digest.pyx`` has the same function.
+    ``keys`` holds the hash of each row's series, timestamp and version, and ``valid`` marks the rows that have a value.
+    ``compiled_digest.pyx`` contains the compiled version of this function.
     """
     hashes = _mix(words + np.uint64(seed))
     hashes += keys
@@ -200,7 +209,7 @@ except ImportError:
 
 
 def row_sums(series: UInt64s, time_ns: Int64s, versions: Int64s, fields: Mapping[str, Column]) -> UInt64s:
-    """uint64[n]: for each row the sum of the hashes of its values; ``series``: the hash of each row's series."""
+    """Return the sum of the value hashes of each row. ``series`` holds the hash of each row's series."""
     sums: UInt64s = np.zeros(len(time_ns), dtype=np.uint64)
     for start in range(0, len(time_ns), _STEP_ROWS):
         rows = slice(start, start + _STEP_ROWS)
@@ -215,9 +224,10 @@ def row_sums(series: UInt64s, time_ns: Int64s, versions: Int64s, fields: Mapping
 
 
 def word_sums(words: UInt64s, seeds: UInt64s, series: UInt64s, time_ns: Int64s, versions: Int64s) -> UInt64s:
-    """As ``row_sums`` for single values of many fields.
+    """Return the hashes of individual values from many fields, consistent with ``row_sums``.
 
-    ``words``: the bits of each value, of a text its hash. ``seeds``: of its field, ``series``: the hash of its series.
+    For each value, ``words`` holds its bit pattern (or its hash, for a string), ``seeds`` the seed of its field, and
+    ``series`` the hash of its series.
     """
     key = _mix(series + time_ns.view(np.uint64) * _GOLDEN)
     key += versions.view(np.uint64) * _BY_VERSION
@@ -227,7 +237,7 @@ def word_sums(words: UInt64s, seeds: UInt64s, series: UInt64s, time_ns: Int64s, 
 
 
 def _slice_values(column: Column, rows: slice) -> Column:
-    """Values of some rows as a view, without ``valid``."""
+    """Return a view of a range of the column's values, without the validity mask."""
     if column.type is FieldType.STRING:
         return Column(column.type, column.values.slice(rows.start, rows.stop - rows.start))
     return Column(column.type, column.values[rows])
@@ -237,7 +247,7 @@ def _slice_values(column: Column, rows: slice) -> Column:
 
 
 class TimeRanges(msgspec.Struct, frozen=True):
-    """The time range of a shard group, ``start_ns`` to ``end_ns`` (exclusive), in TIME_RANGES equal parts."""
+    """The half-open time range of a shard group, split into TIME_RANGES equal intervals."""
 
     start_ns: int
     end_ns: int
@@ -247,14 +257,14 @@ class TimeRanges(msgspec.Struct, frozen=True):
         return max(1, -(-(self.end_ns - self.start_ns) // TIME_RANGES))
 
     def cells(self, series: UInt64s, time_ns: Int64s) -> npt.NDArray[np.intp]:
-        """intp[n]: the cell of each row; ``series``: the hash of each row's series."""
+        """Return the digest cell of each row. ``series`` holds the hash of each row's series."""
         inside = np.clip(time_ns, self.start_ns, self.end_ns - 1)
-        # Differences of 64 bits without an overflow.
+        # Subtract as unsigned integers, because the difference can overflow int64.
         parts = (inside.view(np.uint64) - np.int64(self.start_ns).view(np.uint64)) // np.uint64(self._width_ns)
         return (parts * np.uint64(SERIES_BUCKETS) + (series >> _BUCKET_SHIFT)).astype(np.intp)
 
     def span_ns(self, cell: int) -> tuple[int, int]:
-        """Inclusive times of a cell's rows; the first and the last reach to the end of all times."""
+        """Return the inclusive time range of a cell. The first and last intervals extend to the int64 limits."""
         part = cell // SERIES_BUCKETS
         low = self.start_ns + part * self._width_ns
         high = low + self._width_ns - 1
@@ -262,12 +272,12 @@ class TimeRanges(msgspec.Struct, frozen=True):
 
 
 def series_buckets(series: UInt64s) -> npt.NDArray[np.intp]:
-    """intp[n]: the bucket of each series, by its hash."""
+    """Return the series bucket of each series hash."""
     return (series >> _BUCKET_SHIFT).astype(np.intp)
 
 
 def add_to_cells(cells: UInt64s, places: npt.NDArray[np.intp], sums: UInt64s) -> None:
-    """Add the sum of each row to the cell of its place, in place."""
+    """Add each row's hash sum to ``cells`` in place, at the cell index given by ``places``."""
     if not len(places):
         return
     starts = np.concatenate([np.zeros(1, dtype=np.intp), np.flatnonzero(places[1:] != places[:-1]) + 1])

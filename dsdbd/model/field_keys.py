@@ -1,4 +1,4 @@
-"""Moves the columns of points to other keys (``model.field_type``). Pure."""
+"""Renaming of the storage keys of field columns (see ``model.field_type``)."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from dsdbd.model.columns import Points
 
 
 def with_keys(points: Points, keys: Sequence[str]) -> list[Points]:
-    """Return the same values under ``keys``, which has one key per column.
+    """Return ``points`` with its columns renamed to ``keys``, which has one key per column.
 
-    If two columns get the same key, each column becomes a separate table, so that the row versions decide between them.
+    If two columns get the same key, each column becomes a separate table, so that row versions resolve the conflict.
     """
     columns = list(zip(keys, points.fields.values(), strict=True))
     if len(set(keys)) == len(keys):

@@ -1,4 +1,4 @@
-"""The four field types of the data model."""
+"""The four field types, and the storage keys of fields whose type has changed."""
 
 from __future__ import annotations
 
@@ -14,44 +14,45 @@ class FieldType(enum.Enum):
     STRING = "string"
     BOOLEAN = "boolean"
 
-    # Members are equal only to themselves. That of Enum is written in Python, and types are keys for every column.
+    # Members compare by identity. Enum's own __hash__ is slow Python code, and types are hashed for every column.
     __hash__ = object.__hash__
 
 
 TYPES = (FieldType.FLOAT, FieldType.INTEGER, FieldType.STRING, FieldType.BOOLEAN)
-"""In the order in which one is preferred where a field has several. Files name types by their places."""
+"""The field types in order of precedence. File formats identify a type by its index in this tuple."""
 
 
 def wider_type(first: FieldType, second: FieldType) -> FieldType:
-    """Type for a field with two types in different shards: the first of float, integer, string and boolean."""
+    """Return the type that takes precedence if shards disagree: float, then integer, string and boolean."""
     return min(first, second, key=TYPES.index)
 
 
 _TYPE_MARK = "\r"
-"""In no name of a field: neither line protocol nor a statement can have this character in one."""
+"""Separates the field name from the type in a storage key. Valid field names cannot contain this character."""
 _SUBSTITUTE_MARK = _TYPE_MARK * 2
 
 
 def key_for(field: str, field_type: FieldType, first: FieldType) -> str:
-    """Key under which values of a type are stored, of a field whose first values had the type ``first``.
+    """Return the storage key for values of ``field_type`` in a field whose original type was ``first``.
 
-    A field may change its type from one shard group to the next. Under keys of their own the values of all types are
-    columns like any other: no order in which replicas receive them makes a difference.
+    A field may change type between shard groups. Storing each type under a separate key makes it an ordinary column, so
+    the order in which replicas receive the values does not matter.
     """
     return field if field_type is first else f"{field}{_TYPE_MARK}{field_type.value}"
 
 
 def possible_keys(field: str, field_type: FieldType) -> tuple[str, str, str]:
-    """Return the keys that values of a field and type can have: the name, the typed key and the substitute key."""
+    """Return the storage keys that a field of the given type can have: plain name, typed key and substitute key."""
     return field, f"{field}{_TYPE_MARK}{field_type.value}", f"{field}{_SUBSTITUTE_MARK}{field_type.value}"
 
 
 def key_in_shard(key: str, field_type: FieldType, held: Mapping[str, FieldType]) -> str:
-    """Return the key for a column in a shard whose measurement has the ``held`` keys.
+    """Return the storage key for a column in a shard whose measurement already has the keys in ``held``.
 
-    After ``dsdbd recover``, replicas can disagree about the first type of a field, because the recovered metadata lost
-    it. A shard keeps one key per field and type. If another type already occupies the field's name, the values go under
-    a substitute key, which digests treat as the name (``digest_key``), so that the replicas still compare as equal.
+    After ``dsdbd recover``, replicas can disagree about a field's original type, because the recovered metadata no
+    longer records it. A shard uses one key per field and type. If another type already occupies the field's name, the
+    values are stored under a substitute key. Digests treat that key as the plain name (``digest_key``), so the replicas
+    still compare as equal.
     """
     field, typed, substitute = possible_keys(field_of(key), field_type)
     for candidate in (key, field, typed, substitute):
@@ -63,7 +64,7 @@ def key_in_shard(key: str, field_type: FieldType, held: Mapping[str, FieldType])
 
 
 def add_type(types: dict[str, FieldType], key: str, field_type: FieldType) -> None:
-    """Add one shard's key to the types of several shards; a second type of a key is listed under a substitute key."""
+    """Add one shard's key to a map of types merged across shards. A conflicting type gets a substitute key."""
     known = types.setdefault(key, field_type)
     if known is not field_type:
         types[key], narrower = sorted((known, field_type), key=TYPES.index)
@@ -76,22 +77,22 @@ def digest_key(key: str) -> str:
 
 
 def field_of(key: str) -> str:
-    """The field whose values are stored under a key."""
+    """Return the name of the field that a storage key belongs to."""
     return key.partition(_TYPE_MARK)[0]
 
 
 def readable_key(key: str) -> str:
-    """The same key for people: ``value_integer`` for the whole numbers of a field ``value``."""
+    """Return a storage key in readable form, such as ``value_integer`` for integers of the field ``value``."""
     return key.replace(_TYPE_MARK, "_")
 
 
 def has_changed_types(keys: Iterable[str]) -> bool:
-    """Whether some of these keys are of fields with several types."""
+    """Return True if any of the storage keys belongs to a field that has more than one type."""
     return _TYPE_MARK in "".join(keys)
 
 
 def type_conflict(measurement: str, field: str, sent: FieldType, held: FieldType) -> str:
-    """Why a value is refused, in the words of InfluxDB 1.x, which programs look for."""
+    """Return InfluxDB 1.x's error message for a field type conflict, which clients match on."""
     return (
         f'field type conflict: input field "{field}" on measurement "{measurement}" is type {sent.value}, '
         f"already exists as type {held.value}"

@@ -12,11 +12,11 @@ _Key = TypeVar("_Key", bound=Hashable)
 _Value = TypeVar("_Value")
 _DEFAULT_BYTES = 32 << 20
 _ENTRY_BYTES = 150
-"""The dictionary slot, and the headers of a key and a value."""
+"""The overhead of an entry: its dictionary slot and the object headers of its key and value."""
 
 
 class MemoLimit:
-    """The memory of several memos, which are all emptied when it exceeds ``max_bytes``."""
+    """A memory budget shared by several memos. All of them are cleared when ``max_bytes`` would be exceeded."""
 
     def __init__(self, max_bytes: int = _DEFAULT_BYTES) -> None:
         self.max_bytes = max_bytes
@@ -24,7 +24,7 @@ class MemoLimit:
         self.memos: WeakValueDictionary[int, Memo[Hashable, object]] = WeakValueDictionary()
 
     def add(self, size_bytes: int) -> None:
-        """Make room for a new entry."""
+        """Account for a new entry, first clearing all memos if the entry would exceed the budget."""
         if self.size_bytes + size_bytes > self.max_bytes:
             self.clear()
         self.size_bytes += size_bytes
@@ -72,7 +72,7 @@ class BoundedCache(Generic[_Key, _Value]):
         self._entries: OrderedDict[_Key, tuple[_Value, int]] = OrderedDict()
 
     def get(self, key: _Key) -> _Value | None:
-        """Return the value of a key, or None."""
+        """Return the cached value for a key and mark it as recently used, or return None on a miss."""
         with self._lock:
             entry = self._entries.get(key)
             if entry is None:

@@ -1,4 +1,4 @@
-"""Tag predicates: conditions of a query on the tags of a series, as data that is sent between nodes."""
+"""Tag predicates: the conditions of a query on series tags, in a form that can be sent between nodes."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ class TagMatches(msgspec.Struct, frozen=True):
 
 
 class AllOf(msgspec.Struct, frozen=True):
-    """True when every part is; an empty one is true."""
+    """A conjunction of tag predicates. An empty conjunction matches every series."""
 
     parts: tuple[TagPredicate, ...]
 
 
 class AnyOf(msgspec.Struct, frozen=True):
-    """True when at least one part is; an empty one is false."""
+    """A disjunction of tag predicates. An empty disjunction matches no series."""
 
     parts: tuple[TagPredicate, ...]
 
@@ -48,7 +48,7 @@ _ESCAPE = re.compile(r"\\(.)")
 
 
 def flattened(predicate: TagPredicate) -> TagPredicate:
-    """The same predicate without a chain inside a chain of its kind, or of one part: indexes are quicker with it."""
+    """Flatten nested ANDs and ORs and unwrap those with one operand, which speeds up index lookups."""
     if type(predicate) is not AllOf and type(predicate) is not AnyOf:
         return predicate
     kind = type(predicate)
@@ -73,7 +73,7 @@ def literal_alternatives(pattern: str) -> tuple[str, ...] | None:
 
 
 def matches(predicate: TagPredicate, series: Series) -> bool:
-    """Evaluate a predicate on one series; the reference that indexes are compared with."""
+    """Return True if a series matches the predicate. This is the reference implementation for index lookups."""
     match predicate:
         case TagEquals(key, value, negated):
             return (series.tag(key) == value) != negated

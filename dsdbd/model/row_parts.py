@@ -1,4 +1,4 @@
-"""Makes the points of a measurement from rows with different fields."""
+"""Assembly of a measurement's ``Points`` tables from rows that have different sets of fields."""
 
 from __future__ import annotations
 
@@ -12,16 +12,18 @@ from dsdbd.model.columns import Column, Int32s, Int64s, Points, own_series
 from dsdbd.model.field_type import FieldType
 
 MOST_CELLS = 4
-"""Cells of a table for each value in it. Rows with quite different fields stay apart instead, so that memory and time
-follow the number of values."""
+"""The maximum ratio of cells to values in a table.
+
+Sparser rows are kept in separate tables, so that memory and CPU time remain proportional to the number of values.
+"""
 _DTYPES: dict[FieldType, Any] = {FieldType.FLOAT: np.float64, FieldType.INTEGER: np.int64, FieldType.BOOLEAN: np.bool_}
 
 
 class Part(NamedTuple):
-    """Rows of one measurement that have the same fields.
+    """The rows of one measurement that have the same set of fields.
 
-    ``rows``: int64[n], ascending, their numbers among all rows of the measurement, in the order of the lines.
-    ``series_index``, ``time_ns``, ``fields``: as in Points; ``series_index`` for the series of the measurement.
+    ``rows`` holds each row's position in line order among all rows of the measurement (ascending int64). The other
+    attributes are as in ``Points``; ``series_index`` refers to the series list of the whole measurement.
     """
 
     rows: Int64s
@@ -31,9 +33,9 @@ class Part(NamedTuple):
 
 
 def points_of(measurement: str, series: Sequence[bytes], parts: Sequence[Part]) -> list[Points]:
-    """All rows of a measurement in one table, or one for each set of fields where that one would be mostly empty.
+    """Combine a measurement's rows into one table, or one table per field set if it would be too sparse.
 
-    Where several rows have the same series and time, the later ones come in the same or in a later table.
+    If several rows have the same series and timestamp, a later row is placed in the same table or a later table.
     """
     if len(parts) == 1:
         (only,) = parts
@@ -48,7 +50,7 @@ def points_of(measurement: str, series: Sequence[bytes], parts: Sequence[Part]) 
 
 
 def _joined(measurement: str, series: Sequence[bytes], parts: Sequence[Part], rows: int) -> Points:
-    """The points of all parts in the order of their lines."""
+    """Merge all parts into one table in line order."""
     index, time_ns = np.empty(rows, np.int32), np.empty(rows, np.int64)
     columns: dict[str, list[tuple[Int64s, Column]]] = {}
     for part in parts:
@@ -60,7 +62,7 @@ def _joined(measurement: str, series: Sequence[bytes], parts: Sequence[Part], ro
 
 
 def _spread(columns: list[tuple[Int64s, Column]], rows: int) -> Column:
-    """One column of ``rows`` rows with the values of several columns at given places; others are missing."""
+    """Scatter the values of several columns into one column of ``rows`` rows. All other rows have no value."""
     field_type = columns[0][1].type
     valid = None
     if sum(len(places) for places, _ in columns) < rows:
@@ -79,7 +81,7 @@ def _spread(columns: list[tuple[Int64s, Column]], rows: int) -> Column:
 
 
 def _in_order(parts: Sequence[Part]) -> list[Part]:
-    """Cut parts that share fields, so that of rows with the same series and time the later ones come later."""
+    """Split and reorder parts so that rows with the same series and timestamp keep their line order."""
     sizes = [len(part.rows) for part in parts]
     rows = np.concatenate([part.rows for part in parts])
     series = np.concatenate([part.series_index for part in parts])
@@ -89,7 +91,7 @@ def _in_order(parts: Sequence[Part]) -> list[Part]:
     same = (np.diff(series[order]) == 0) & (np.diff(times[order]) == 0)
     if not same.any():
         return list(parts)
-    # Of rows with the same series and time, each that is in another part than the one before it begins a new layer.
+    # Among rows with the same series and timestamp, a new layer starts whenever the part changes.
     steps = np.cumsum(np.concatenate([[0], same & (np.diff(part_of[order]) != 0)]))
     first = np.concatenate([[True], ~same])
     layer = np.empty(len(rows), np.int64)

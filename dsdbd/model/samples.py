@@ -1,7 +1,7 @@
-"""Samples: points of hundreds of measurements with few values each, as a whole.
+"""Samples: a single-table representation of writes that span many measurements with few values each.
 
-Agents send few samples of each of many metrics. What is done for every measurement then takes many times as long as
-what is done for every sample, so a write of samples stays one table from the decoder to the rows in memory.
+Monitoring agents send a few samples for each of many metrics. Per-measurement overhead would dominate the cost of such
+a write, so the write remains one table from the decoder to the head.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from dsdbd.model.row_parts import Part, points_of
 from dsdbd.model.words import NO_TEXTS, column_of, words_of
 
 _LEAST_COLUMNS, _VALUES_EACH = 8, 64
-"""A table of samples is made for at least so many columns, with at most so many values each on average."""
+"""A write uses ``Samples`` if it has at least this many columns and at most this many values per column."""
 _MAX_BODIES = 8
 
 
 class Target(NamedTuple):
-    """Where the numbers of one name go: the key of the series, its measurement, and the field."""
+    """The measurement, series key and field in which the values of one metric are stored."""
 
     measurement: str
     series: bytes
@@ -33,7 +33,7 @@ class Target(NamedTuple):
 
 
 class SampledField(NamedTuple):
-    """A field that some samples have. ``key``: under which its values are stored."""
+    """A field referenced by samples. ``key`` is the storage key of its values."""
 
     measurement: str
     key: str
@@ -41,18 +41,21 @@ class SampledField(NamedTuple):
 
 
 class Samples(Sequence[Points]):
-    """n samples, each the value of one field; for everybody who does not know them, the same points as tables.
+    """A table of samples, each a single field value, that can also be read as a sequence of ``Points``.
 
-    ``key_of``: int32[n], which of the series ``keys`` each sample has; a key may be there twice.
-    ``field_of``: int32[n], which of ``fields``, which are distinct. Every key and field has a sample.
-    ``time_ns``: int64[n]. ``words``: int64[n], the values as in ``dsdbd.model.words``, with ``texts``.
-    ``begins``: bool[n], whether a sample is the first one of its point, which the others of the point follow; None
-    where each is a point of its own.
+    Samples with the same series, field and timestamp are in write order. Test for this class with ``type(points) is
+    Samples``: ``isinstance`` is five times slower for a subclass of an abstract class, which matters for single-point
+    writes.
 
-    Where several samples have the same series, field and time, the later ones come later.
-
-    Ask ``type(points) is Samples``: for a subclass of an abstract class ``isinstance`` takes five times as long, which
-    counts in writes of one point.
+    Attributes:
+        keys: The series keys, which may contain duplicates. Every key has at least one sample.
+        fields: The distinct fields. Every field has at least one sample.
+        key_of: For each sample, the index of its series in ``keys`` (int32).
+        field_of: For each sample, the index of its field in ``fields`` (int32).
+        time_ns: For each sample, the timestamp (int64).
+        words: For each sample, the value encoded as in ``dsdbd.model.words``. Strings are indices into ``texts``.
+        begins: True for each sample that starts a point, whose other samples follow directly. None if every sample is a
+            separate point.
     """
 
     __slots__ = ("_tables", "begins", "field_of", "fields", "key_of", "keys", "texts", "time_ns", "words")
@@ -80,7 +83,7 @@ class Samples(Sequence[Points]):
 
     @staticmethod
     def of(targets: Sequence[Target], index: Int32s, time_ns: Int64s, values: npt.NDArray[np.float64]) -> Samples:
-        """The samples of some targets, of which some may have none; ``index``: which target each sample has."""
+        """Build float samples. ``index`` maps each sample to an entry of ``targets``; unused targets are dropped."""
         used = np.flatnonzero(np.bincount(index, minlength=len(targets)))
         if len(used) < len(targets):
             targets = [targets[place] for place in used.tolist()]
@@ -93,12 +96,12 @@ class Samples(Sequence[Points]):
 
     @property
     def rows(self) -> int:
-        """Number of points."""
+        """The number of points, each of which may consist of several samples."""
         return len(self.key_of) if self.begins is None else int(np.count_nonzero(self.begins))
 
     @staticmethod
     def of_tables(tables: Iterable[Points]) -> Samples:
-        """The points of some tables; a version that rows have of their own is lost."""
+        """Convert ``Points`` tables to samples, discarding any per-row versions."""
         keys: list[bytes] = []
         fields: dict[SampledField, int] = {}
         parts: list[tuple[Any, ...]] = []
@@ -126,14 +129,15 @@ class Samples(Sequence[Points]):
         return Samples(keys, list(fields), *places_of, time_ns, all_words, pa.concat_arrays(texts), begins)
 
     def select(self, samples: Int64s) -> Samples:
-        """Some of the samples, in the given order; all of a point or none."""
+        """Return the samples at the given indices, in that order. The selection must not split a point."""
         (found,) = self._cut(samples, np.array([0, len(samples)]))
         return found
 
     def divide(self, part_of: Int64s) -> Iterator[tuple[int, Samples]]:
-        """The samples of each part, with its number; ``part_of``: the part of each sample, the same for all of a point.
+        """Partition the samples and return an iterator of (partition number, samples) pairs.
 
-        There may be a part for every few samples, so all of them are cut at once.
+        ``part_of`` holds the partition of each sample and must be equal for all samples of a point. Partitions may be
+        as small as a few samples, so they are all computed in one vectorised pass.
         """
         order = np.argsort(part_of, kind="stable")
         numbers = part_of[order]
@@ -141,7 +145,7 @@ class Samples(Sequence[Points]):
         return zip(numbers[starts].tolist(), self._cut(order, np.append(starts, len(order))), strict=True)
 
     def _cut(self, samples: Int64s, bounds: Int64s) -> Iterator[Samples]:
-        """Some of the samples in parts, which begin and end at ``bounds``."""
+        """Select the samples at the given indices and yield them in partitions delimited by ``bounds``."""
         part_of = np.repeat(np.arange(len(bounds) - 1), np.diff(bounds))
         keys, key_bounds, key_of = _own_places(self.key_of[samples], part_of, len(bounds) - 1)
         fields, field_bounds, field_of = _own_places(self.field_of[samples], part_of, len(bounds) - 1)
@@ -151,7 +155,7 @@ class Samples(Sequence[Points]):
         text_at = np.flatnonzero(is_text[self.field_of[samples]]) if len(self.texts) else samples[:0]
         text_bounds = text_at.searchsorted(bounds).tolist()
         for part, (start, stop) in enumerate(pairwise(bounds.tolist())):
-            # Copies, because the memory of all parts would stay as long as one of them.
+            # Copy the slices, because a view would keep the memory of all partitions alive.
             own_words, texts = words[start:stop].copy(), NO_TEXTS
             at = text_at[text_bounds[part] : text_bounds[part + 1]] - start
             if len(at):
@@ -169,7 +173,7 @@ class Samples(Sequence[Points]):
             )
 
     def without(self, marked: Bools) -> Samples:
-        """The points of which no sample is marked."""
+        """Return the samples without the points that contain a marked sample."""
         kept = ~marked
         if self.begins is not None:
             point_of = np.cumsum(self.begins) - 1
@@ -177,12 +181,12 @@ class Samples(Sequence[Points]):
         return self if kept.all() else self.select(np.flatnonzero(kept))
 
     def with_fields(self, fields: Sequence[SampledField]) -> Samples:
-        """The same values, stored under other keys."""
+        """Return the same samples with ``fields`` replacing the field descriptions."""
         columns = self.key_of, self.field_of, self.time_ns, self.words, self.texts, self.begins
         return Samples(self.keys, fields, *columns)
 
     def counts(self) -> Iterator[tuple[str, int]]:
-        """Measurements, some more than once, with numbers of points."""
+        """Return (measurement, point count) pairs. A measurement may appear more than once."""
         field_of = self.field_of if self.begins is None else self.field_of[self.begins]
         counts = np.bincount(field_of, minlength=len(self.fields)).tolist()
         return ((field.measurement, count) for field, count in zip(self.fields, counts, strict=True) if count)
@@ -204,14 +208,18 @@ class Samples(Sequence[Points]):
         return iter(self.tables())
 
     def tables(self) -> list[Points]:
-        """The points of each measurement as tables, which are made once."""
+        """Return the samples as per-measurement ``Points`` tables. The conversion is cached."""
         if self._tables is None:
             self._tables = _tables_of(self)
         return self._tables
 
 
 def _own_places(places: Int32s, part_of: Int64s, parts: int) -> tuple[list[int], list[int], Int32s]:
-    """The places that each part uses, part after part; where those of each begin and end; and which each sample has."""
+    """Renumber indices separately within each partition.
+
+    Return the indices that the partitions use (concatenated), the boundaries of each partition in that list, and each
+    sample's new index within its partition.
+    """
     size = int(places.max(initial=0)) + 1
     used, index = np.unique(part_of * size + places, return_inverse=True)
     bounds = used.searchsorted(np.arange(parts + 1) * size)
@@ -251,7 +259,10 @@ def _tables_of(samples: Samples) -> list[Points]:
 
 
 def _part(samples: Samples, fields: Sequence[SampledField], at: Int64s, rows: Int64s, series_index: Int32s) -> Part:
-    """Points with the same fields that begin ``at`` these samples; ``rows``: their numbers in the measurement."""
+    """Build a ``Part`` from points that have the same fields.
+
+    ``at`` holds the index of each point's first sample, and ``rows`` each point's row number in the measurement.
+    """
     columns = {
         field.key: column_of(field.type, samples.words[at + place], samples.texts) for place, field in enumerate(fields)
     }
@@ -259,20 +270,21 @@ def _part(samples: Samples, fields: Sequence[SampledField], at: Int64s, rows: In
 
 
 def are_small(columns: int, values: int, bodies: int = 1) -> bool:
-    """Return whether tables with these total numbers of columns and values take longer than one table of samples.
+    """Return True if a write with these column and value totals is faster to process as ``Samples``.
 
-    A few ``bodies`` that are parsed together have the layout that each would have alone.
+    When a few ``bodies`` are parsed together, the threshold is scaled so that they get the same representation as each
+    would alone.
     """
     return columns >= _LEAST_COLUMNS and values <= _VALUES_EACH * columns * min(bodies, _MAX_BODIES)
 
 
 def count_rows(points: Iterable[Points]) -> int:
-    """Number of all points."""
+    """Return the total number of points in a sequence of tables or in ``Samples``."""
     return points.rows if type(points) is Samples else sum([len(part) for part in points])
 
 
 def columns_of(points: Sequence[Points]) -> Iterable[tuple[str, str, FieldType]]:
-    """Measurement, key and type of each column of some tables, or of each field of samples."""
+    """Return the measurement, storage key and type of each table column or sampled field."""
     if type(points) is Samples:
         return points.fields
     return ((part.measurement, key, column.type) for part in points for key, column in part.fields.items())

@@ -1,4 +1,4 @@
-"""Scan: what a query asks of a shard, and the answer: series with tags as columns, and pieces of sorted rows."""
+"""The scan interface between queries and shards: requests, series sets and chunks of sorted rows."""
 
 from __future__ import annotations
 
@@ -20,15 +20,16 @@ from dsdbd.model.series import Series, parse_key
 from dsdbd.model.string_dictionary import StringDictionary
 
 _FEW = 64
-"""Up to so many series are handled without Arrow, whose calls would take longer."""
+"""The maximum number of series to process in plain Python, which is faster than calling Arrow for small sets."""
 _MARK_STEP = 1 << 16
-"""After this many series, all values of a tag that has few of them have usually been seen."""
+"""The number of series to examine per step. One step usually finds all values of a low-cardinality tag."""
 
 
 class TagColumn(msgspec.Struct, frozen=True):
-    """One tag of n series: ``codes`` int32[n] are positions in ``values``, -1 where a series does not have the tag.
+    """The dictionary-encoded values of one tag for a set of series.
 
-    ``values`` are distinct and never empty; some may be of no series in the set. Where there may be many they are a
+    ``codes`` (int32) holds each series' index into ``values``, or -1 if the series does not have the tag. ``values``
+    holds distinct, non-empty strings, some of which may be unused. A potentially large dictionary is a
     ``StringDictionary``.
     """
 
@@ -36,33 +37,36 @@ class TagColumn(msgspec.Struct, frozen=True):
     values: Sequence[str]
 
     def to_arrow(self) -> Any:
-        """The tag of each series, an Arrow ``large_string`` array, null where the series does not have it."""
+        """Return each series' tag value as an Arrow ``large_string`` array, with null if the tag is absent."""
         absent = self.codes < 0
         mask = absent if absent.any() else None
         return StringDictionary.of(self.values).array.take(pa.array(self.codes, mask=mask))
 
     def distinct(self) -> Any:
-        """The values in use in no particular order, an Arrow ``large_string`` array; a list for few series."""
+        """Return the tag values in use, unordered, as an Arrow ``large_string`` array (a list for small sets)."""
         if len(self.codes) <= _FEW:
             return [self.values[code] for code in dict.fromkeys(self.codes.tolist()) if code >= 0]
         marks = np.zeros(len(self.values) + 1, dtype=np.bool_)
         for start in range(0, len(self.codes), _MARK_STEP):
-            marks[self.codes[start : start + _MARK_STEP]] = True  # -1 marks the last one
+            marks[self.codes[start : start + _MARK_STEP]] = True  # -1 sets the extra last entry
             if len(marks) <= _MARK_STEP and marks[:-1].all():
                 break
         return StringDictionary.of(self.values).take(np.flatnonzero(marks[:-1]))
 
 
 class TagColumns(Mapping[str, TagColumn]):
-    """Tags of some series, each a column that is made when somebody asks for it."""
+    """A mapping from tag key to ``TagColumn`` that builds each column on demand."""
 
     @abstractmethod
     def present(self, name: str) -> TagColumn:
-        """One tag, only of the series that have it: thousands of series may each have a tag key of their own."""
+        """Return a tag's column for only those series that have the tag.
+
+        This keeps the cost low when thousands of series each have a different tag key.
+        """
 
 
 class KeyColumn(Sequence[bytes]):
-    """Canonical series keys that are built on demand, many at a time."""
+    """A sequence of canonical series keys that are built on demand, in bulk if possible."""
 
     @overload
     def __getitem__(self, index: int) -> bytes: ...
@@ -78,25 +82,25 @@ class KeyColumn(Sequence[bytes]):
 
     @abstractmethod
     def key(self, number: int) -> bytes:
-        """The key of one series, by its number."""
+        """Return the key of the series with the given index."""
 
     @abstractmethod
     def array(self, numbers: Int64s) -> Any:
-        """Keys of some series as an Arrow ``large_string`` array."""
+        """Return the keys of the series with the given indices as an Arrow ``large_string`` array."""
 
     @abstractmethod
     def in_order(self, numbers: Int64s) -> Int64s:
-        """The same numbers ordered by their keys."""
+        """Return the given series indices sorted by series key."""
 
 
 class SeriesSet(msgspec.Struct, frozen=True):
-    """n distinct series of one measurement, in no particular order.
+    """An unordered set of distinct series, normally of one measurement.
 
-    ``all_keys[numbers[i]]`` is the canonical key of series i; ``numbers`` is int64[n]. ``tags`` holds every tag key
-    that a series of the set may have.
+    ``all_keys[numbers[i]]`` is the canonical key of series i. ``tags`` has a column for every tag key that a series in
+    the set may have.
 
-    ``of_many``: for series of several measurements the names of these, sorted, and int32[n] the position of each
-    series' one. ``measurement`` is empty then.
+    If the set spans several measurements, ``measurement`` is empty and ``of_many`` holds the sorted measurement names
+    and each series' int32 index into those names.
     """
 
     measurement: str
@@ -109,7 +113,7 @@ class SeriesSet(msgspec.Struct, frozen=True):
         return len(self.numbers)
 
     def series_keys(self) -> list[bytes]:
-        """The canonical keys."""
+        """Return the canonical key of each series as a list of bytes."""
         keys = self.all_keys
         if isinstance(keys, KeyColumn) and len(self) > _FEW:
             found: list[bytes] = self.key_array().cast(pa.large_binary()).to_pylist()
@@ -117,26 +121,26 @@ class SeriesSet(msgspec.Struct, frozen=True):
         return [keys[number] for number in self.numbers.tolist()]
 
     def distinct_keys(self) -> Any:
-        """The canonical keys as texts, an Arrow ``large_string`` array; a list for few series."""
+        """Return the canonical keys as an Arrow ``large_string`` array, or as a list of strings for a small set."""
         if len(self) <= _FEW:
             return [self.all_keys[number].decode() for number in self.numbers.tolist()]
         return self.key_array()
 
     def key_array(self) -> Any:
-        """The canonical keys as an Arrow ``large_string`` array."""
+        """Return the canonical keys as an Arrow ``large_string`` array."""
         if isinstance(self.all_keys, KeyColumn):
             return self.all_keys.array(self.numbers)
         return pa.array(self.series_keys(), pa.large_binary()).cast(pa.large_string())
 
     def first_keys(self, count: int) -> Any:
-        """The first ``count`` keys in their order, as an Arrow ``large_string`` array."""
+        """Return the first ``count`` keys in sorted order, as an Arrow ``large_string`` array."""
         if isinstance(self.all_keys, KeyColumn):
             return self.all_keys.array(self.all_keys.in_order(self.numbers)[:count])
         keys = self.key_array()
         return keys.take(pc.sort_indices(keys)[:count])
 
     def present(self, tag_key: str) -> TagColumn:
-        """One tag, only of the series that have it, in no particular order."""
+        """Return a tag's column for only those series that have the tag, in no particular order."""
         if isinstance(self.tags, TagColumns):
             return self.tags.present(tag_key)
         column = self.tags[tag_key]
@@ -145,7 +149,7 @@ class SeriesSet(msgspec.Struct, frozen=True):
         return TagColumn(column.codes[column.codes >= 0], column.values)
 
     def texts(self, tag_key: str) -> list[str]:
-        """Each series' value of a tag, empty where it has none."""
+        """Return each series' value for a tag, or an empty string if the series does not have the tag."""
         column = self.tags.get(tag_key)
         if column is None:
             return [""] * len(self)
@@ -157,7 +161,7 @@ class SeriesSet(msgspec.Struct, frozen=True):
 
     @staticmethod
     def of(measurement: str, series: Sequence[Series]) -> SeriesSet:
-        """The set of some series, for small sets and tests; an index makes sets from its own columns."""
+        """Build a set from ``Series`` objects. Intended for small sets and tests; indexes build sets directly."""
         tags = {}
         for tag_key in sorted({name for one in series for name, _ in one.tags}):
             places: dict[str, int] = {}
@@ -167,24 +171,28 @@ class SeriesSet(msgspec.Struct, frozen=True):
         return SeriesSet(measurement, keys, np.arange(len(keys), dtype=np.int64), tags)
 
     def parsed(self) -> list[Series]:
-        """The series one by one, parsed from their keys."""
+        """Parse the series keys into a list of ``Series``."""
         return [parse_key(key) for key in self.series_keys()]
 
 
 def runs_of(mask: Bools, run_starts: Int64s) -> tuple[Int64s, Int64s]:
-    """The runs that have a row whose mask is True, and where each of them begins among these rows."""
+    """Return the runs that still have rows after applying ``mask``, and their start offsets in the filtered rows."""
     counts = np.add.reduceat(mask, run_starts, dtype=np.int64)
     runs = np.flatnonzero(counts)
     return runs, (np.cumsum(counts) - counts)[runs]
 
 
 class Piece(msgspec.Struct, frozen=True):
-    """Some rows of a scan, sorted by run, and by time within a run.
+    """A chunk of the rows returned by a scan, organised in runs: consecutive rows of one series, sorted by time.
 
-    ``series``: shared by all pieces of one scan. ``run_series``: int32[r], position in ``series`` of each run.
-    ``run_starts``: int64[r], first row of each run; every run has at least one row. ``time_ns``: int64[n].
-    ``fields``: field key to a Column of n rows. A scan gives each (series, time) once; a series may have runs in
-    several pieces, of any times.
+    A scan returns each (series, timestamp) pair once. A series may have runs in several chunks, in any time order.
+
+    Attributes:
+        series: The series set, which all chunks of a scan share.
+        run_series: For each run, the index of its series in ``series`` (int32).
+        run_starts: For each run, the index of its first row (int64). No run is empty.
+        time_ns: The timestamp of each row (int64).
+        fields: The column for each field key.
     """
 
     series: SeriesSet
@@ -197,11 +205,11 @@ class Piece(msgspec.Struct, frozen=True):
         return len(self.time_ns)
 
     def run_lengths(self) -> Int64s:
-        """Rows of each run, int64[r]."""
+        """Return the number of rows in each run."""
         return np.diff(np.append(self.run_starts, len(self.time_ns)))
 
     def where(self, mask: Bools) -> Piece:
-        """The rows whose mask is True, of which there must be some."""
+        """Return the rows for which ``mask`` is True. The mask must select at least one row."""
         rows = np.flatnonzero(mask)
         if len(rows) == len(mask):
             return self
@@ -210,22 +218,22 @@ class Piece(msgspec.Struct, frozen=True):
         return Piece(self.series, self.run_series[runs], starts, self.time_ns[rows], fields)
 
     def spread(self, per_series: Int32s) -> Int32s:
-        """Repeat a value per series of the set for each row."""
+        """Expand an array with one value per series into an array with one value per row."""
         return np.repeat(per_series[self.run_series], self.run_lengths())
 
 
 class Edge(msgspec.Struct, frozen=True):
-    """Limit of a scan, as a hint: only the ``count`` oldest (or ``newest``) rows of each series are needed."""
+    """A hint that a scan only needs the ``count`` oldest rows of each series, or the newest if ``newest`` is set."""
 
     count: int
     newest: bool
 
 
 class ScanRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Request for rows of one measurement: of series that match ``predicate``, within inclusive times.
+    """A request for the rows of one measurement whose series match ``predicate``, in an inclusive time range.
 
-    Only rows with a value in one of ``fields`` are given, all rows when it is empty or with ``every_row``. Fields that
-    the shard does not have are left out of the result.
+    Only rows with a value in at least one of ``fields`` are returned, unless ``fields`` is empty or ``every_row`` is
+    set. Fields that the shard does not have are omitted from the result.
     """
 
     measurement: str
@@ -238,16 +246,19 @@ class ScanRequest(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def only_with_values(self) -> bool:
-        """Whether rows without a value in ``fields`` are left out."""
+        """True if rows without a value in any of ``fields`` are omitted."""
         return bool(self.fields) and not self.every_row
 
 
 class ManyRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Request for rows of many measurements: of series that match ``predicate``, within inclusive times.
+    """A request for the rows of many measurements whose series match ``predicate``, in an inclusive time range.
 
-    ``types``: of the fields to read, by name; a value that does not convert into the type is missing. Only rows with a
-    value are given. ``edge``: as in ``ScanRequest``, where one field is read. ``any_type``: fields whose values of
-    other types are returned as well, in pieces of their own.
+    Only rows with at least one value are returned.
+
+    Attributes:
+        types: The type in which to read each field. A value that cannot be converted is treated as missing.
+        edge: As in ``ScanRequest``. It applies only if a single field is read.
+        any_type: The fields whose values of other types are also returned, in separate chunks.
     """
 
     measurements: Sequence[str]
@@ -260,7 +271,7 @@ class ManyRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Extent(msgspec.Struct, frozen=True):
-    """Upper bound of a measurement's content in a shard: it has no more rows, and none outside these times."""
+    """An upper bound on the row count and time range of a measurement's data in a shard."""
 
     rows: int
     min_ns: int
@@ -268,10 +279,15 @@ class Extent(msgspec.Struct, frozen=True):
 
 
 class MeasurementSummary(NamedTuple):
-    """What one or several shards have of a measurement; no caller may change ``fields`` or ``tags``.
+    """The schema and estimated size of a measurement in one or more shards.
 
-    ``fields``: with their types, none without any row. ``tags``: tag keys. ``extents``: estimate number and times of
-    the rows. ``changed``: of the fields with values of several types, by name, the keys of these and their types.
+    Callers must not modify ``fields`` or ``tags``.
+
+    Attributes:
+        fields: The type of each field. Empty if the measurement has no rows.
+        tags: The tag keys.
+        extents: Estimates of the row counts and time ranges.
+        changed: For each field that has values of several types, the type of each of its storage keys.
     """
 
     fields: Mapping[str, FieldType]

@@ -1,7 +1,8 @@
-r"""A series: a measurement and its tags.
+r"""Series, each identified by a measurement and a set of tags.
 
-Its key is the line protocol text before the first unescaped space, tags sorted by their keys: UTF-8 bytes such as
-``cpu,host=a,region=eu\ west``. Keys travel with points; they are parsed once, where a series is new.
+A series key is the part of a line protocol line before the first unescaped space, with the tags sorted by key and
+encoded as UTF-8, such as ``cpu,host=a,region=eu\ west``. Points carry their series keys in this form, and a key is only
+parsed when its series is first seen.
 """
 
 from __future__ import annotations
@@ -18,19 +19,19 @@ _EQUALS = re.compile(r"(?<!\\)=")
 
 
 class Series(NamedTuple):
-    """Measurement and tags; ``tags`` is sorted by key and holds no empty value, so equal series are equal tuples."""
+    """A measurement and its tags. ``tags`` is sorted by key and has no empty values, so equal series compare equal."""
 
     measurement: str
     tags: tuple[tuple[str, str], ...]
 
     def key(self) -> bytes:
-        r"""Canonical escaped text in UTF-8, e.g. ``cpu,host=a,region=eu\ west``."""
+        r"""Return the canonical series key as escaped UTF-8, such as ``cpu,host=a,region=eu\ west``."""
         parts = [_escape(self.measurement)]
         parts += [f"{_escape_tag(key)}={_escape_tag(value)}" for key, value in self.tags]
         return ",".join(parts).encode()
 
     def tag(self, key: str) -> str:
-        """Value of a tag; empty where the series does not have it, as InfluxQL compares absent tags."""
+        """Return the value of a tag, or an empty string if it is absent, which is how InfluxQL compares absent tags."""
         for name, value in self.tags:
             if name == key:
                 return value
@@ -38,7 +39,7 @@ class Series(NamedTuple):
 
 
 def parse_key(key: bytes) -> Series:
-    """Parse a canonical key; raises CorruptData for other bytes."""
+    """Parse a canonical series key. Raises CorruptData if the key is invalid."""
     try:
         text = key.decode()
         if "\\" not in text:
@@ -71,9 +72,9 @@ def _unescape_tag(text: str) -> str:
 
 
 def _series_hash(key: bytes) -> int:
-    """Stable 64-bit hash of a series key that places the series on a shard (BLAKE2b, little endian).
+    """Return the stable 64-bit hash that assigns a series to a shard (BLAKE2b, little-endian).
 
-    The value decides where points live, so it must never change between versions; a test pins examples.
+    The hash determines where points are stored, so it must never change between releases. A test pins sample values.
     """
     return int.from_bytes(hashlib.blake2b(key, digest_size=8).digest(), "little")
 

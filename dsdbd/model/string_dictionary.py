@@ -1,4 +1,4 @@
-"""StringDictionary: many distinct strings, such as values of a tag, in one Arrow array."""
+"""Compact storage of many distinct strings, such as tag values, in one Arrow array."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ import pyarrow as pa
 
 _SLICE = 1 << 14
 _LISTED = 1 << 12
-"""Up to this many strings are cached as Python strings, at the first use of one."""
+"""The maximum size of a dictionary that is cached as a Python list on first access."""
 
 
 class StringDictionary(Sequence[str]):
-    """An unchanging sequence of strings over an Arrow ``large_string`` array without nulls."""
+    """An immutable sequence of strings backed by an Arrow ``large_string`` array without nulls."""
 
     __slots__ = ("_list", "array")
 
@@ -23,7 +23,7 @@ class StringDictionary(Sequence[str]):
 
     @staticmethod
     def of(values: Sequence[str]) -> StringDictionary:
-        """The same strings as a StringDictionary."""
+        """Convert a sequence of strings to a ``StringDictionary``, unless it already is one."""
         return values if isinstance(values, StringDictionary) else StringDictionary(pa.array(values, pa.large_string()))
 
     def __len__(self) -> int:
@@ -47,5 +47,5 @@ class StringDictionary(Sequence[str]):
             yield from self.array[start : start + _SLICE].to_pylist()
 
     def take(self, positions: Any) -> Any:
-        """The strings at some positions (an integer NumPy array, none negative) as an Arrow ``large_string`` array."""
+        """Return the strings at the given non-negative NumPy indices as an Arrow ``large_string`` array."""
         return self.array.take(pa.array(positions))

@@ -1,4 +1,4 @@
-"""Parses and formats times: nanoseconds since 1970-01-01T00:00:00Z, and texts of InfluxQL and RFC3339."""
+"""Conversion between nanoseconds since the Unix epoch and InfluxQL or RFC 3339 timestamp strings."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from types import MappingProxyType
 from typing import Final
 
 MIN_TIME_NS: Final = -(2**63) + 2
-"""Earliest time of a point, as in InfluxDB 1.x: the two values below stand for "no time"."""
+"""The earliest valid timestamp of a point. As in InfluxDB 1.x, the two lower values are reserved as sentinels."""
 MAX_TIME_NS: Final = 2**63 - 2
-"""Latest time of a point, as in InfluxDB 1.x."""
+"""The latest valid timestamp of a point, as in InfluxDB 1.x."""
 
 PRECISION_NS: Final[Mapping[str, int]] = MappingProxyType(
     {
@@ -26,7 +26,7 @@ PRECISION_NS: Final[Mapping[str, int]] = MappingProxyType(
         "h": 3_600_000_000_000,
     }
 )
-"""Nanoseconds of the units that ``precision`` and ``epoch`` name in requests."""
+"""The length in nanoseconds of each unit accepted by the ``precision`` and ``epoch`` request parameters."""
 
 _DAY_NS: Final = 86_400 * 10**9
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -38,19 +38,18 @@ _TIME = re.compile(
 
 
 def looks_like_time(text: str) -> bool:
-    """Whether a string starts like a date, so that a comparison with a time reads it as a time."""
+    """Return True if a string starts with a date, in which case comparisons treat it as a timestamp."""
     return re.match(r"[0-9]{4}-[0-9]{2}-[0-9]{2}", text) is not None
 
 
 def parse_time(text: str, zone: tzinfo | None = None) -> int:
-    """Nanoseconds of ``YYYY-MM-DD``, ``YYYY-MM-DD HH:MM:SS[.fraction]`` or RFC3339.
+    """Parse ``YYYY-MM-DD``, ``YYYY-MM-DD HH:MM:SS[.fraction]`` or RFC 3339 into nanoseconds since the epoch.
 
-    The first two are in ``zone`` (UTC when ``None``); RFC3339 carries its own. A fraction has at most nine digits. The
-    result may lie outside int64: the caller knows whether that matters.
+    The first two formats are interpreted in ``zone`` (UTC if ``None``); RFC 3339 includes an offset. The fraction may
+    have up to nine digits. The result may exceed the int64 range, which the caller must check if necessary.
 
     Raises:
-        ValueError: it is none of these, or a day or hour that does not exist.
-
+        ValueError: The string has none of these formats, or the date or time does not exist.
     """
     match = _TIME.fullmatch(text)
     if match is None:
@@ -68,10 +67,10 @@ def parse_time(text: str, zone: tzinfo | None = None) -> int:
 
 
 def midnight(time_ns: int, zone: tzinfo | None = None, days: int = 0) -> int:
-    """The beginning of the day in ``zone`` (UTC when ``None``) that a time lies in, or of one ``days`` later.
+    """Return the start of the day that contains ``time_ns`` in ``zone`` (default UTC), shifted by ``days``.
 
-    Where a clock skips midnight it is the first moment after, of two the first. Beyond the years 1 to 9999 days are
-    counted in UTC.
+    If a clock change skips midnight, the result is the first instant after the gap. If midnight occurs twice, the
+    result is the first occurrence. Outside the years 1 to 9999, days are computed in UTC.
     """
     try:
         local = (_EPOCH + timedelta(microseconds=time_ns // 1000)).astimezone(zone or UTC)
@@ -82,7 +81,7 @@ def midnight(time_ns: int, zone: tzinfo | None = None, days: int = 0) -> int:
 
 
 def format_rfc3339nano(time_ns: int) -> str:
-    """RFC3339 in UTC with as many digits of fraction as are not trailing zeros, as Go prints it."""
+    """Format a timestamp as RFC 3339 in UTC without trailing zeros in the fraction, like Go's RFC3339Nano."""
     seconds, fraction_ns = divmod(time_ns, 1_000_000_000)
     moment = (_EPOCH + timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%S").rjust(19, "0")
     return f"{moment}.{fraction_ns:09d}".rstrip("0").rstrip(".") + "Z" if fraction_ns else f"{moment}Z"
@@ -104,21 +103,21 @@ def _zone_of(text: str | None, zone: tzinfo | None) -> tzinfo:
 
 
 def _as_go_resolves(local: datetime, zone: tzinfo) -> datetime:
-    """A local time with its offset; where a change of clocks makes it ambiguous, or skips it, the offset Go chooses.
+    """Convert a wall-clock time in ``zone`` to UTC, resolving ambiguous and skipped times as Go does.
 
-    ``local`` has its numbers as if they were UTC. The offset in force at that time of UTC is right if it is also in
-    force at the resulting time; else the offset at the resulting time is taken.
+    ``local`` holds the wall-clock time labelled as UTC. The offset in effect at that UTC instant is used if it is also
+    in effect at the resulting instant. Otherwise, the offset at the resulting instant is used.
     """
     try:
         offset = local.astimezone(zone).utcoffset() or timedelta()
         there = (local - offset).astimezone(zone).utcoffset() or timedelta()
         return local - (offset if offset == there else there)
-    except OverflowError:  # beyond the first or last day of datetime
+    except OverflowError:  # outside the range of datetime
         return local
 
 
 def _whole_seconds(moment: datetime) -> int:
-    """Seconds since the epoch, in integers: a float would lose the last digits, a subtraction near year 1 overflow."""
+    """Return the seconds since the epoch, avoiding float rounding and datetime overflow near year 1."""
     naive = moment.replace(tzinfo=None)
     offset = moment.utcoffset()
     seconds = (naive - datetime(1970, 1, 1)) // timedelta(seconds=1)

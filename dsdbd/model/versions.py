@@ -1,7 +1,7 @@
-"""Layout of a version: it grows with time, and its lowest bits are the number of the node that gave it."""
+"""The bit layout of a row version, which increases with time and has the issuing node's ID in its low bits."""
 
 from __future__ import annotations
 
 NODE_BITS = 10
 NODES = 1 << NODE_BITS
-"""Versions of one node differ by multiples of this; those between belong to other nodes."""
+"""The step between the versions that one node can issue. The values in between belong to other nodes."""

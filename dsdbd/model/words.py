@@ -1,7 +1,7 @@
-"""Values of any type as 64-bit words, so that those of many fields can be in one array. Pure, vectorised.
+"""Encoding of values of any type as 64-bit words, so that many fields can share one array.
 
-A word is the bits of a float, an integer, 0 or 1 for a boolean, and for a string its place in an array of texts, an
-Arrow ``string`` array.
+A word holds the bit pattern of a float, an integer, 0 or 1 for a boolean, or the index of a string in a separate Arrow
+``string`` array.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ NO_TEXTS = pa.array([], pa.string())
 
 
 def words_of(column: Column) -> tuple[Int64s, Any]:
-    """The words of a column in which no value is missing, and the texts that they name, each once."""
+    """Encode a column without missing values as 64-bit words, and return them with the distinct strings they index."""
     if column.type is FieldType.STRING:
         encoded = column.values.dictionary_encode()
         return encoded.indices.to_numpy().astype(np.int64), encoded.dictionary
@@ -28,7 +28,7 @@ def words_of(column: Column) -> tuple[Int64s, Any]:
 
 
 def column_of(field_type: FieldType, words: Int64s, texts: Any) -> Column:
-    """The column with the values of some words."""
+    """Decode 64-bit words into a column of the given type. For a string column, the words index ``texts``."""
     if field_type is FieldType.FLOAT:
         return Column(field_type, words.view(np.float64))
     if field_type is FieldType.BOOLEAN:

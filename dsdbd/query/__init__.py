@@ -1,21 +1,21 @@
-"""Query engine: schemas, plans, partial results near the data, their merge, and answers.
+"""The InfluxQL query engine: schema discovery, planning, partial execution on shards, merging and output.
 
-The steps of a SELECT, each of which can run on another node, because plans, schemas and partial results have an
-encoding:
+A SELECT runs in the following steps. Plans, schemas and partial results are serializable, so each step can run on a
+different node.
 
-- ``qualify_sources`` fills in databases and retention policies, ``sources_of`` lists the measurements that are read.
-- One owner of each shard answers with ``shard_schema``; ``merge_schemas`` joins the answers.
-- ``plan_by_types`` plans the statement, once for each class of measurements with compatible field types.
-  ``plan_select`` builds a single plan for a statement without subqueries. ``paginate`` splits a plan with a large
-  answer into smaller ones, whose answers follow each other.
-- ``run_partial`` runs a plan on shards, near the data. ``merge`` merges the partial results, ``finish`` computes the
-  final rows.
-- ``output/`` encodes the rows as JSON, CSV, MessagePack or Arrow while the client reads.
+- ``qualify_sources`` fills in databases and retention policies, and ``sources_of`` lists the measurements to read.
+- One owner of each shard returns its ``shard_schema``, and ``merge_schemas`` combines the schemas.
+- ``plan_by_types`` plans the statement once for each set of measurements with compatible field types. ``plan_select``
+  builds a single plan for a statement without subqueries. ``paginate`` splits a plan with a large result into smaller
+  plans whose results are concatenated.
+- ``run_partial`` runs a plan on the node that stores the shards. ``merge`` merges the partial results, and ``finish``
+  computes the final rows.
+- ``output/`` streams the rows to the client as JSON, CSV, MessagePack or Arrow.
 
-Every aggregate is written as (partial, merge, finish), so one node and many give the same answer. The engine does no
-network I/O and knows no cluster: ``coordinator/reads`` chooses the nodes and calls these functions. Texts, JSON and
-statuses are those of InfluxDB 1.6.7; intended differences are listed in ``docs/reference/influxql.md``, and tests
-compare with the real server where it is installed.
+Every aggregate is implemented as partial, merge and finish steps, so the result does not depend on the number of nodes.
+The engine performs no network I/O and is unaware of the cluster: ``coordinator/reads`` chooses the nodes and calls
+these functions. Messages, JSON and status codes match InfluxDB 1.6.7. Intentional differences are listed in
+``docs/reference/influxql.md``, and tests compare against a real InfluxDB if it is installed.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ from dsdbd.query.tables.long_strings import within_text_limit
 from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows, in_any_order
 
 OwnerAnswer: TypeAlias = bytes | PartialResult | RowBatches | SchemaAndPartial | Listing
-"""What an owner of shards answers: this node's own part of a query, or what another node has encoded."""
+"""A shard owner's response to a query: an in-memory result if it is local, or encoded bytes if it is remote."""
 
 __all__ = [
     "MAX_NS",

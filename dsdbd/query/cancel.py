@@ -1,4 +1,4 @@
-"""Cancellation of a running query: the error that ends it, and the check of work that cannot be cancelled."""
+"""Query cancellation: the exception that aborts a query, and a no-op cancellation check."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from dsdbd.errors import DSDBError
 
 
 class QueryCancelled(DSDBError):
-    """The query was killed, ran out of time, or its client disconnected."""
+    """Raised when a query is killed or times out, or when its client disconnects."""
 
     http_status = 200
     code = "query_cancelled"
 
 
 def never_cancelled() -> bool:
-    """The ``cancelled`` callback of work that is too short to be cancelled."""
+    """Return False. Serves as the ``cancelled`` callback for work that is too short to be worth cancelling."""
     return False

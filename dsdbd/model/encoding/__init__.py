@@ -1,5 +1,5 @@
-"""Bytes of a batch of points, as the log and hints store them and nodes send them (docs/format/wal.md).
+"""The binary encoding of batches, used in the WAL, in hints and between nodes (docs/format/wal.md).
 
-``batch_codec`` is the entry point; it encodes samples with ``samples_codec``, and reads small Arrow streams by the
-offsets that ``arrow_layout`` remembers.
+``batch_codec`` is the entry point. It encodes samples with ``samples_codec`` and reads small Arrow streams using the
+column offsets that ``arrow_layout`` caches.
 """

@@ -1,8 +1,8 @@
-"""Offsets of the columns in a small Arrow IPC stream, cached by its schema.
+"""A cache of the column offsets in small Arrow IPC streams, keyed by the stream header.
 
-Arrow creates some objects for each column of a stream, which takes longer than reading the values of an ordinary batch.
-The bytes in front of the values, the schema and the description of the one record batch, determine all offsets. So the
-offsets of one stream are reused for all that begin with the same bytes, or differ only in names of the same length.
+Arrow creates several objects per column when it opens a stream, which takes longer than reading the values of a typical
+batch. The header (the schema and the metadata of the single record batch) determines all offsets. The offsets can
+therefore be reused for every stream whose header is identical or differs only in column names of the same length.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _FIELD_TYPES: dict[np.dtype[Any] | None, FieldType] = {
 }
 _BOOLEAN = pa.bool_()
 _PREFIX = struct.Struct("<II")
-"""Prefix of each message: a marker, and the size of the message's description."""
+"""The prefix of an Arrow IPC message: the continuation marker and the size of the message metadata."""
 _MARK = 0xFFFFFFFF
 _MAX_LAYOUTS = 1_000
 _MAX_HEAD_BYTES = 16 << 10
@@ -37,7 +37,11 @@ _MAX_ALIKE = 8
 
 
 class Place(NamedTuple):
-    """One column: its name, the dtype of its values (None: bits), and the offsets of values and of validity bits."""
+    """The location of one column in an Arrow IPC stream.
+
+    ``dtype`` is None for bit-packed booleans. ``values_at`` and ``valid_at`` are the byte offsets of the values and of
+    the validity bitmap.
+    """
 
     name: str
     dtype: np.dtype[Any] | None
@@ -45,22 +49,22 @@ class Place(NamedTuple):
     valid_at: int | None
 
     def field_type(self) -> FieldType:
-        """Field type of such values. Raises KeyError for a type that no field has."""
+        """Return the field type of the column. Raises KeyError if no field type has the column's dtype."""
         return _FIELD_TYPES[self.dtype]
 
     def values(self, stream: bytes, rows: int) -> npt.NDArray[Any]:
-        """The values; those of nulls are unspecified."""
+        """Read the column's values from ``stream``. The values of null entries are unspecified."""
         if self.dtype is None:
             return _bits(stream, self.values_at, rows)
         return np.frombuffer(stream, self.dtype, rows, self.values_at)
 
     def valid(self, stream: bytes, rows: int) -> npt.NDArray[np.bool_] | None:
-        """Which rows have a value; None: all."""
+        """Return a mask of the rows that have a value, or None if the column has no nulls."""
         return None if self.valid_at is None else _bits(stream, self.valid_at, rows)
 
 
 class Layout(NamedTuple):
-    """``places`` of the columns in a stream of ``size_bytes`` with ``rows`` rows."""
+    """The column locations, row count and total size of an Arrow IPC stream."""
 
     places: tuple[Place, ...]
     rows: int
@@ -68,7 +72,10 @@ class Layout(NamedTuple):
 
 
 class _Nameless(NamedTuple):
-    """A layout for all names of some lengths: the schema without its names, and where they begin and end in it."""
+    """A layout shared by streams that differ only in column names of equal length.
+
+    ``schema`` is the encoded schema with the names zeroed, and ``names_at`` holds the byte range of each name.
+    """
 
     schema: bytes
     names_at: list[tuple[int, int]]
@@ -76,13 +83,16 @@ class _Nameless(NamedTuple):
 
 
 _layouts: dict[bytes, Layout | None] = {}
-"""By the bytes in front of the values; None for a layout that ``Place`` cannot describe."""
+"""Cached layouts by stream header. None marks a stream that ``Place`` cannot describe."""
 _nameless: dict[tuple[int, bytes], list[_Nameless]] = {}
-"""By the size of the schema and the description of the record batch."""
+"""Name-independent layouts, keyed by the schema size and the record batch metadata."""
 
 
 def layout_of(stream: bytes) -> Layout | None:
-    """The layout of a stream of one record batch of numbers and booleans; None for any other or a damaged stream."""
+    """Return the layout of a stream that holds one record batch of numbers and booleans.
+
+    Return None for any other stream, including a corrupt stream.
+    """
     schema_bytes = _message_end(stream, 0)
     head = stream[: _message_end(stream, schema_bytes)]
     if not schema_bytes or len(head) <= schema_bytes:
@@ -97,14 +107,14 @@ def layout_of(stream: bytes) -> Layout | None:
 
 
 def names_at(schema: bytes, names: Sequence[bytes]) -> list[int] | None:
-    """Where names of columns begin in an encoded schema; None where one seems to be in several places."""
-    # Arrow writes the length in front of a text, and a zero behind it.
+    """Return the offset of each column name in an encoded schema, or None if any offset is ambiguous."""
+    # Arrow encodes a string with a length prefix and a terminating zero byte.
     texts = [struct.pack("<I", len(name)) + name + b"\0" for name in names]
     return [schema.index(text) + 4 for text in texts] if all(schema.count(text) == 1 for text in texts) else None
 
 
 def _message_end(stream: bytes, at: int) -> int:
-    """Where the description of a message ends that begins at ``at``; 0 where there is none, or a very long one."""
+    """Return the end offset of the message metadata that starts at ``at``, or 0 if it is invalid or too long."""
     if at + _PREFIX.size > len(stream):
         return 0
     mark, size = _PREFIX.unpack_from(stream, at)
@@ -120,7 +130,7 @@ def _without_names(schema: bytes, names_at: Sequence[tuple[int, int]]) -> bytes:
 
 
 def _find_nameless(head: bytes, schema_bytes: int) -> Layout | None:
-    """The layout of a stream that differed only in the names of its columns, with the names of this one."""
+    """Return a cached layout that differs from this header only in column names, with the names replaced."""
     schema = head[:schema_bytes]
     for known in _nameless.get((schema_bytes, head[schema_bytes:]), ()):
         if _without_names(schema, known.names_at) == known.schema:

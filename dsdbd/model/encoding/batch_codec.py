@@ -1,8 +1,8 @@
-"""Encodes a batch of points as the log and hints store it, and as nodes send it to each other.
+"""The codec for batches of points in the WAL, in hints and between nodes.
 
-It is MessagePack around one Arrow IPC stream for each measurement, because measurements have different columns. Samples
-are one table instead (``samples_codec``). A batch is encoded once, by the node that received the write; log,
-hints and replicas get the same bytes.
+A batch is a MessagePack envelope with one Arrow IPC stream per measurement, because measurements have different
+columns. ``Samples`` are encoded as a single table instead (see ``samples_codec``). The node that receives a write
+encodes the batch once, and the same bytes go to the WAL, hints and replicas.
 """
 
 from __future__ import annotations
@@ -50,21 +50,21 @@ class _WireBatch(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
 
 _FORMAT = 2
 _FORMAT_VERSIONS = 3
-"""Format with a column of versions in some table."""
+"""The format of batches in which at least one table has a version column."""
 _FORMAT_NUMBERS = 4
-"""Format whose only entry holds ``Samples`` with one float each; its measurement is empty. It is only read."""
+"""A legacy format that is only read: a single entry, with an empty measurement, holds float-only ``Samples``."""
 _FORMAT_PACKED = 5
-"""Format whose only entry holds a batch of another format, packed; its measurement is empty."""
+"""The compressed format: a single entry, with an empty measurement, holds a batch in another format."""
 _FORMAT_SAMPLES = 6
-"""Format whose only entry holds ``Samples``; its measurement is empty."""
+"""The format for ``Samples``, which are stored in a single entry with an empty measurement."""
 _PACKED_TABLES = 8
-"""Batches of so many tables are packed: most of their bytes are the heads of the tables, which are nearly the same."""
+"""The minimum number of tables for compressing a batch. Small tables consist mostly of near-identical headers."""
 _MAX_PACKED_TABLE_BYTES = 8 << 10
-"""Tables of a larger average size consist mostly of values, which take longer to compress than to write."""
+"""The maximum average table size for compression. Larger tables take longer to compress than to write."""
 _PACKED_SAMPLES_BYTES = 4 << 10
-"""Samples of so many bytes are packed, to a fourth or less: their series have most of their tags in common."""
+"""The minimum encoded size for compressing samples. They shrink by 75% or more because series share most tags."""
 _MAX_PACKED_BYTES = 1 << 20
-"""Larger batches stay as they are: their size is what limits the memory of those that wait."""
+"""The maximum batch size for compression. The encoded size of larger batches is what bounds queue memory."""
 _packer = pa.Codec("lz4")
 
 
@@ -74,7 +74,7 @@ _keys_decoder = msgpack_decoder(list[bytes])
 
 
 _FIELD = "f:"
-"""Prefix of the column name of a field."""
+"""The prefix that marks a column name as a field."""
 _END_OF_STREAM = b"\xff\xff\xff\xff\0\0\0\0"
 _MAX_LAYOUTS = 1_000
 _MAX_LAYOUT_BYTES = 16 << 10
@@ -82,7 +82,7 @@ _Layout: TypeAlias = tuple[object, ...]
 
 
 class _Head(NamedTuple):
-    """Bytes in front of the values, and which names of columns are where in them."""
+    """The cached header of an Arrow IPC stream, with its column names and their byte offsets."""
 
     content: bytes
     names: list[bytes]
@@ -90,13 +90,18 @@ class _Head(NamedTuple):
 
 
 _heads: dict[_Layout, _Head | None] = {}
-"""By number of points, lengths of the names and types of the fields: most batches have the same. None where the values
-are not simply one column after the other."""
+"""Cached stream headers, keyed by row count, field name lengths and field types, which most batches share.
+
+None marks a layout in which the columns are not stored contiguously.
+"""
 _WORDS = (FieldType.FLOAT, FieldType.INTEGER)
 
 
 def encode_points(points: Points) -> bytes:
-    """Arrow IPC stream of the columns ``series``, ``time``, ``f:<field key>`` for each field, ``version`` if any."""
+    """Encode points as an Arrow IPC stream.
+
+    The columns are ``series``, ``time``, ``f:<field key>`` for each field, and ``version`` if rows have versions.
+    """
     if points.versions is not None:
         return _encoded(points, [pa.array(points.versions, pa.int64())], ["version"])
     values = _plain_values(points)
@@ -119,7 +124,7 @@ def encode_points(points: Points) -> bytes:
 
 
 def _encoded(points: Points, more: Sequence[Any] = (), names: Sequence[str] = ()) -> bytes:
-    """The bytes that an Arrow stream writer would write, without creating one; ``more``: arrays behind the others."""
+    """Encode points as an Arrow stream writer would, without creating a writer. ``more`` holds extra columns."""
     arrays = [pa.array(points.series_index, pa.int32()), pa.array(points.time_ns, pa.int64())]
     arrays += [column.to_arrow() for column in points.fields.values()]
     known = ["series", "time", *(_FIELD + name for name in points.fields)]
@@ -128,7 +133,7 @@ def _encoded(points: Points, more: Sequence[Any] = (), names: Sequence[str] = ()
 
 
 def _plain_values(points: Points) -> list[Any]:
-    """The columns as a record batch stores them; empty where one has strings, booleans or missing values."""
+    """Return the column buffers in record batch layout, or [] if there are strings, booleans or missing values."""
     columns = points.fields.values()
     for column in columns:
         if column.valid is not None or column.type not in _WORDS:
@@ -142,7 +147,7 @@ def _plain_values(points: Points) -> list[Any]:
 
 
 def _cache_head(layout: _Layout, names: list[bytes], encoded: bytes, values: bytes) -> None:
-    """Cache the bytes in front of the values, if the values are exactly as Arrow wrote them."""
+    """Cache the stream header for a layout, provided that ``values`` matches the body that Arrow wrote."""
     head = None
     if encoded.endswith(values):
         content = encoded[: len(encoded) - len(values)]
@@ -156,9 +161,10 @@ def _cache_head(layout: _Layout, names: list[bytes], encoded: bytes, values: byt
 
 
 def encode_batch(batch: Batch, *, may_pack: bool = False) -> bytes:
-    """Encode a batch: MessagePack around an Arrow IPC stream for each measurement, or around the columns of samples.
+    """Encode a batch as a MessagePack envelope around per-measurement Arrow IPC streams or sample columns.
 
-    ``may_pack``: every reader knows packed batches; those of the first release do not.
+    ``may_pack`` allows compression. Set it only if every reader supports compressed batches, which the first release
+    does not.
     """
     if type(batch.points) is Samples:
         item = _WirePoints("", list(batch.points.keys), encode_samples(batch.points))
@@ -176,7 +182,7 @@ def encode_batch(batch: Batch, *, may_pack: bool = False) -> bytes:
 
 
 def _unpacked(table: bytes) -> bytes:
-    """The batch that a packed one holds; raises CorruptData and OSError."""
+    """Decompress the payload of a compressed batch. Raises CorruptData or OSError if it is invalid."""
     size = int.from_bytes(table[:4], "little")
     if size > _MAX_PACKED_BYTES:
         raise CorruptData(f"packed batch says that it has {size} bytes")
@@ -185,21 +191,21 @@ def _unpacked(table: bytes) -> bytes:
 
 
 def decode_batch(data: bytes) -> Batch:
-    """Decode the bytes of ``encode_batch``; raises CorruptData for anything else."""
+    """Decode the output of ``encode_batch``. Raises CorruptData if the data is invalid."""
     return _decode(data, lambda _, encoded: tuple(decode_keys(encoded)))
 
 
 def decode_lazily(data: bytes | memoryview, keys: Callable[[str, bytes | memoryview, int], Sequence[bytes]]) -> Batch:
-    """Decode a batch whose checksum is right, without its series keys: ``keys`` makes ``Points.series``.
+    """Decode a batch whose checksum has been verified, without decoding its series keys.
 
-    It is called with measurement, encoded keys and their number; ``decode_keys`` decodes them. The batch has no
-    reference to ``data``, unless ``keys`` keeps its argument.
+    The ``keys`` callback builds ``Points.series``. It receives the measurement, the encoded keys (see ``decode_keys``)
+    and the number of keys. The batch holds no reference to ``data`` unless the callback retains the encoded keys.
     """
     return _decode(data, lambda measurement, encoded: keys(measurement, encoded, _array_length(encoded)))
 
 
 def decode_keys(encoded: bytes | memoryview) -> list[bytes]:
-    """Decode the series keys of an encoded batch; raises CorruptData for anything else."""
+    """Decode the series keys of an encoded batch. Raises CorruptData if they are invalid."""
     try:
         return _keys_decoder.decode(encoded)
     except msgspec.MsgspecError as error:
@@ -207,7 +213,7 @@ def decode_keys(encoded: bytes | memoryview) -> list[bytes]:
 
 
 def _array_length(encoded: bytes | memoryview) -> int:
-    """Number of entries of a complete MessagePack array."""
+    """Return the number of entries in an encoded MessagePack array."""
     first = encoded[0]
     if first >> 4 == 0x9:
         return first & 0xF
@@ -233,7 +239,8 @@ def _decode(data: bytes | memoryview, keys: Callable[[str, memoryview], Sequence
             )
         points = [_decode_points(item, keys(item.measurement, memoryview(item.series))) for item in wire.points]
         return Batch(wire.version, tuple(points))
-    except (msgspec.MsgspecError, pa.ArrowException, OSError, KeyError, ValueError) as error:  # OSError: a cut stream
+    # OSError: truncated stream
+    except (msgspec.MsgspecError, pa.ArrowException, OSError, KeyError, ValueError) as error:
         raise CorruptData(f"batch of {len(data)} bytes cannot be decoded: {error}") from error
 
 
@@ -249,7 +256,7 @@ def _decode_points(item: _EncodedPoints, series: Sequence[bytes]) -> Points:
 
 
 def _columns_of(stream: bytes) -> tuple[dict[str, npt.NDArray[Any]], dict[str, Column]]:
-    """The columns that every batch has, and those of the fields."""
+    """Decode an Arrow IPC stream into its system columns (series, time, version) and its field columns."""
     layout = layout_of(stream)
     if layout is not None:
         rows = layout.rows

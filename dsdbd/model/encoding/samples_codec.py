@@ -1,4 +1,4 @@
-"""Encodes the columns of samples for a batch: little-endian arrays as bytes, in MessagePack."""
+"""The codec for ``Samples`` in a batch, which stores each column as a little-endian array in MessagePack."""
 
 from __future__ import annotations
 
@@ -21,10 +21,13 @@ _TypePlace = Annotated[int, msgspec.Meta(ge=0, lt=len(TYPES))]
 
 
 class _WireSamples(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
-    """The columns of ``Samples``. ``fields``: measurement, key and place of the type in ``TYPES``.
+    """The encoded columns of ``Samples``.
 
-    ``begins``: a bit for each sample, the first one the highest of its byte; empty where each is a point.
-    ``text_ends``: int32, where each of the texts ends in ``texts``.
+    Attributes:
+        fields: The measurement, the key and the index in ``TYPES`` of each field.
+        begins: A bitmap (most significant bit first) of the samples that start a point. It is empty if every sample is
+            a separate point.
+        text_ends: The end offset of each string in ``texts`` (int32).
     """
 
     fields: list[tuple[str, str, _TypePlace]]
@@ -38,7 +41,7 @@ class _WireSamples(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
 
 
 class _WireNumbers(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
-    """Samples that are floats, with the field of each key."""
+    """The legacy encoding of float-only samples, in which each series key has exactly one field."""
 
     fields: list[tuple[str, str]]
     field_of: bytes
@@ -56,7 +59,7 @@ _TYPE_PLACES = {kind: place for place, kind in enumerate(TYPES)}
 
 
 def encode_samples(samples: Samples) -> bytes:
-    """All columns but the series keys."""
+    """Encode all columns of ``samples`` except the series keys."""
     text_ends, texts = _texts_as_bytes(samples.texts) if len(samples.texts) else (b"", b"")
     return _encoder.encode(
         _WireSamples(
@@ -73,7 +76,7 @@ def encode_samples(samples: Samples) -> bytes:
 
 
 def decode_samples(keys: list[bytes], encoded: bytes) -> Samples:
-    """The samples of these series. Raises CorruptData and ValueError where the columns do not fit together."""
+    """Decode samples for the given series keys. Raises CorruptData or ValueError if columns are inconsistent."""
     wire = _samples_decoder.decode(encoded)
     fields = [_new_tuple(SampledField, (measurement, key, TYPES[place])) for measurement, key, place in wire.fields]
     key_of, field_of = np.frombuffer(wire.key_of, "<i4"), np.frombuffer(wire.field_of, "<i4")
@@ -89,7 +92,7 @@ def decode_samples(keys: list[bytes], encoded: bytes) -> Samples:
 
 
 def decode_numbers(keys: list[bytes], encoded: bytes) -> Samples:
-    """As ``decode_samples``, of samples that are floats."""
+    """Decode samples in the legacy float-only format. Raises the same errors as ``decode_samples``."""
     wire = _numbers_decoder.decode(encoded)
     field_of, key_of = np.frombuffer(wire.field_of, "<i4"), np.frombuffer(wire.key_of, "<i4")
     times, values = np.frombuffer(wire.time_ns, "<i8"), np.frombuffer(wire.values, "<i8")
@@ -102,7 +105,7 @@ def decode_numbers(keys: list[bytes], encoded: bytes) -> Samples:
 
 
 def _check(samples: Samples) -> None:
-    """Raise CorruptData where the columns do not fit together."""
+    """Raise CorruptData if the columns have different lengths or contain invalid indices."""
     count = len(samples.key_of)
     fits = (
         count == len(samples.field_of) == len(samples.time_ns) == len(samples.words)
@@ -123,16 +126,16 @@ def _misfit() -> CorruptData:
 
 
 def _are_places(places: Int32s, things: Sequence[object]) -> bool:
-    """Whether all numbers are places in a sequence, and each of them occurs."""
+    """Return True if every index is valid for the sequence and every element is referenced at least once."""
     if not len(places):
         return not things
-    # As unsigned numbers, negative places are too large.
+    # Viewed as unsigned, negative indices also fail the upper bound check.
     unsigned = places.view(np.uint32)
     return unsigned.item(unsigned.argmax()) < len(things) == np.count_nonzero(np.bincount(places))
 
 
 def _texts_as_bytes(texts: Any) -> tuple[bytes, bytes]:
-    """Where each text ends, and all of them one after the other."""
+    """Return the end offsets and the concatenated bytes of an Arrow string array."""
     _, offsets, content = texts.buffers()
     bounds: npt.NDArray[np.int32] = np.frombuffer(offsets, np.int32)[texts.offset : texts.offset + len(texts) + 1]
     joined = b"" if content is None else bytes(memoryview(content)[int(bounds[0]) : int(bounds[-1])])
@@ -140,7 +143,7 @@ def _texts_as_bytes(texts: Any) -> tuple[bytes, bytes]:
 
 
 def _texts_of(ends: bytes, joined: bytes) -> Any:
-    """The texts of ``_texts_as_bytes``; raises ArrowException for bytes that are none."""
+    """Decode the output of ``_texts_as_bytes``. Raises ArrowException if the bytes are not valid strings."""
     bounds = np.concatenate([np.zeros(1, np.int32), np.frombuffer(ends, "<i4")])
     texts = pa.Array.from_buffers(pa.string(), len(bounds) - 1, [None, pa.py_buffer(bounds), pa.py_buffer(joined)])
     texts.validate(full=True)

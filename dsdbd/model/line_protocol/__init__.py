@@ -1,10 +1,10 @@
-"""Line protocol: the text in which clients write points.
+"""Parsing and formatting of line protocol, the text format in which clients write points.
 
-``parser`` reads a body into columns, with one of two readers that give the same answers:
+``parser`` parses a request body into columns, using one of two readers that produce identical results:
 
-- ``compiled``, in C++ (``body_reader.hpp``, ``text.hpp``), built when the package is installed;
-- ``line_reader``, in Python, where that was not possible. It is also the reference that tests compare with.
+- ``compiled`` is written in C++ (``body_reader.hpp``, ``text.hpp``) and built when the package is installed.
+- ``line_reader`` is the Python fallback, and the reference implementation that tests compare against.
 
-``grammar`` reads a single line and words what is wrong with it, for both.
-``writer`` turns points into lines again, for subscriptions.
+``grammar`` parses a single line and supplies the error messages for both readers. ``writer`` formats points as line
+protocol for subscriptions.
 """

@@ -1,11 +1,11 @@
 r"""The grammar of one line of line protocol: ``measurement[,tag=value…] field=value[,field=value…] [time]``.
 
-This is the reference: complete, one line at a time, with the error texts of InfluxDB 1.x. The compiled reader accepts
-the same lines, and has the others explained here.
+This is the reference implementation. It parses one line at a time and reports the error messages of InfluxDB 1.x. The
+compiled reader accepts the same lines and calls this module to get the error for a line that it rejects.
 
-There are two escaping rules, as in InfluxDB 1.x. In measurement and tags a character is escaped when the one before it
-is a backslash. In the fields a backslash and the character after it are one unit, so ``key\\=1`` has a key that ends
-with backslashes.
+There are two escaping rules, as in InfluxDB 1.x. In the measurement and tags, any character that follows a backslash is
+escaped. In the fields, a backslash and the following character form one unit, so the key in ``key\\=1`` ends with
+backslashes.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _FIELD_KEY = re.compile(r"(?:\\.|[^\\=, ]|\\\Z)*", re.DOTALL)
 _STRING = re.compile(r'"(?:\\.|[^"\\])*"', re.DOTALL)
 _TOKEN = re.compile(r"[^, ]*")
 _INTEGER = re.compile(r"-?[0-9]+i")
-# Possessive: digits given back one by one to the second group would cost the square of their number.
+# The quantifiers are possessive because backtracking over the digits would take quadratic time.
 _FLOAT = re.compile(r"-?(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:[eE][+-]?[0-9]++)?")
 _ALMOST_FLOAT = re.compile(r"-?(?:[0-9.]|[eE][+-]?)+")
 _TIME = re.compile(r"-?[0-9]*")
@@ -41,13 +41,14 @@ _SERIES_FIELD_SEPARATOR_BYTES = 4
 
 
 class LineProblem(Exception):
-    """A line is refused; the only argument is the reason as InfluxDB words it."""
+    """Raised for an invalid line. The only argument is the reason, worded as in InfluxDB."""
 
 
 class ScannedPoint(NamedTuple):
-    """One line: the escaped text of measurement and tags, the series it names, its fields in order, and its time.
+    """A parsed line of line protocol.
 
-    ``time`` is in the unit of the request, None where the line has none.
+    ``key`` is the escaped measurement and tags as written, and ``cells`` holds the fields in order. ``time`` is in the
+    precision of the request, or None if the line has no timestamp.
     """
 
     key: str
@@ -57,7 +58,7 @@ class ScannedPoint(NamedTuple):
 
 
 def read_point(line: bytes, unit_ns: int) -> ScannedPoint:
-    """Read one line of a body as ``scan_point`` does, and check its size, its encoding and its time."""
+    """Parse one line with ``scan_point``, and validate its size, its UTF-8 encoding and its timestamp range."""
     if len(line) > limits.MAX_LINE_BYTES:
         raise LineProblem(f"line too long: {len(line)} > {limits.MAX_LINE_BYTES} bytes")
     try:
@@ -70,7 +71,7 @@ def read_point(line: bytes, unit_ns: int) -> ScannedPoint:
 
 
 def problem_of(line: bytes, unit_ns: int) -> str:
-    """Why ``read_point`` refuses a line."""
+    """Return the reason why ``read_point`` rejects a line."""
     try:
         read_point(line, unit_ns)
     except LineProblem as problem:
@@ -79,7 +80,7 @@ def problem_of(line: bytes, unit_ns: int) -> str:
 
 
 def scan_point(line: str) -> ScannedPoint:
-    """Read one line that has neither leading white space nor a line end; raises LineProblem."""
+    """Parse a line that has no leading whitespace or line terminator. Raises LineProblem if it is invalid."""
     key_end, series = _scan_key(line)
     key = line[:key_end]
     if "\r" in key:
@@ -104,7 +105,7 @@ def _unescape_tag(text: str) -> str:
 
 
 def _scan_key(line: str) -> tuple[int, Series]:
-    """The end of measurement and tags, and the series."""
+    """Parse the measurement and tags, and return their end offset and the series."""
     if not line or line[0] == ",":
         raise LineProblem("missing measurement")
     end = _MEASUREMENT_END.search(line, 1)
@@ -165,7 +166,7 @@ def _scan_fields(line: str, at: int, key_bytes: int) -> tuple[int, list[tuple[st
 
 
 def _scan_value(line: str, start: int, key: str) -> tuple[int, Value]:
-    """The end of a field value (a comma, a space or the end of the line) and the value."""
+    """Parse a field value, and return its end offset (at a comma, a space or the end of the line) and the value."""
     if start >= len(line) or line[start] in ", ":
         raise LineProblem("missing field value")
     if line[start] == '"':
@@ -199,7 +200,7 @@ def _scan_string(line: str, start: int, key: str) -> tuple[int, str]:
 def _number(token: str) -> float | int:
     if _INTEGER.fullmatch(token):
         digits = token[:-1]
-        # The length is checked first: Python refuses to convert texts of thousands of digits.
+        # Check the length first, because int() raises an error for strings with thousands of digits.
         if len(digits.lstrip("-0")) > 19 or not -(1 << 63) <= int(digits) < 1 << 63:
             raise LineProblem(f"unable to parse integer {digits}: value out of range")
         return int(digits)

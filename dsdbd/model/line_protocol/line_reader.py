@@ -1,4 +1,4 @@
-"""The reader in Python, line by line: the reference for the compiled one, and in use where that was not built."""
+"""The pure Python line protocol reader, used as a fallback and as the reference for the compiled reader."""
 
 from __future__ import annotations
 
@@ -13,13 +13,14 @@ from dsdbd.model.samples import are_small
 
 _BLANKS = b" \t\0"
 _MARKS = re.compile(rb'[\\\n "=,]')
-"""The only bytes that decide where a line ends."""
+"""Matches the only bytes that affect where a line ends."""
 
 
 def read_bodies(bodies: Sequence[tuple[bytes, int]], unit_ns: int, rows: list[int]) -> Parsed:
-    """Read bodies into one result, and append the number of rows of each body to ``rows``.
+    """Parse several request bodies into one result, and append the row count of each body to ``rows``.
 
-    Each body comes with the timestamp of its lines that have none. ``unit_ns`` is the unit of timestamps in the lines.
+    Each body is paired with the default timestamp for lines without a timestamp. ``unit_ns`` is the precision of the
+    timestamps in the lines.
     """
     measurements: dict[str, MeasurementRows] = {}
     errors, conflicts = Refused(), Refused()
@@ -73,10 +74,11 @@ def read_bodies(bodies: Sequence[tuple[bytes, int]], unit_ns: int, rows: list[in
 
 
 def numbered_lines(body: bytes) -> Iterator[tuple[int, bytes]]:
-    r"""Each line with its number, without its end and leading white space; blank lines and comments are left out.
+    r"""Yield (line number, line) pairs without terminators or leading whitespace, skipping blanks and comments.
 
-    A line ends at a newline that is neither in a string nor behind a backslash. One ``\r`` before it belongs to the
-    line end. Comments are recognised first, so a quote in a comment does not swallow the lines after it.
+    A line ends at a newline that is neither inside a string nor escaped by a backslash. A single ``\r`` before the
+    newline is part of the terminator. Comments are recognised first, so a quote in a comment does not affect later
+    lines.
     """
     at, number = 0, 1
     while at < len(body):
@@ -94,7 +96,7 @@ def numbered_lines(body: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def _line_end(body: bytes, at: int) -> int:
-    """Offset of the newline that ends the line starting at ``at``."""
+    """Return the offset of the newline that terminates the line starting at ``at``."""
     in_fields = quoted = False
     equals = commas = 0
     while (found := _MARKS.search(body, at)) is not None:
@@ -108,7 +110,7 @@ def _line_end(body: bytes, at: int) -> int:
         if byte == 0x20:
             in_fields = True
         elif in_fields:
-            # A quote opens a string only as a field value: there one more "=" than "," has been seen.
+            # A quote only opens a string in a field value, that is, after more "=" than "," have been seen.
             if byte == 0x22 and equals > commas:
                 quoted = not quoted
             elif byte == 0x3D and not quoted:

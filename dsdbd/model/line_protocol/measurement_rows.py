@@ -1,4 +1,4 @@
-"""Collects rows of one measurement, each with its own fields, and makes columns of them."""
+"""Conversion of the parsed rows of a measurement, which may have different fields, into columns."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class _Row(NamedTuple):
 
 
 class MeasurementRows:
-    """Rows of one measurement by the names of their fields."""
+    """The parsed rows of one measurement, grouped by their set of field keys."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -38,10 +38,10 @@ class MeasurementRows:
         self.count = 0
 
     def add(self, series: bytes, time_ns: int, cells: list[tuple[str, Value]]) -> str | None:
-        """Add a row; returns why it was dropped whole, or None.
+        """Add a row and return None, or return the reason why the row was dropped.
 
-        A field named ``time`` is left out, and a row with no other field is dropped, as in InfluxDB 1.x. Of a field
-        given twice the later value counts.
+        As in InfluxDB 1.x, a field named ``time`` is ignored, and a row without any other field is dropped. If a field
+        appears twice, the last value wins.
         """
         given: dict[str, tuple[str, Value]] = {}
         for name, value in cells:
@@ -59,7 +59,7 @@ class MeasurementRows:
         return None
 
     def points(self) -> list[Points]:
-        """The rows as columns."""
+        """Convert the collected rows to columnar tables."""
         parts = []
         for names, rows in self.rows.items():
             numbers, places, times, values = zip(*rows, strict=True)
@@ -78,11 +78,11 @@ def _column(field_type: FieldType, values: tuple[Value, ...]) -> Column:
 
 
 def samples_of(measurements: Iterable[MeasurementRows]) -> Samples:
-    """All values as one table, those of a measurement in the order of its lines."""
+    """Convert all rows into one ``Samples`` table, preserving the line order within each measurement."""
     keys: list[bytes] = []
     fields: dict[SampledField, int] = {}
     cells: list[tuple[int, int, int, bool]] = []
-    """Series, field, time, and whether a point begins."""
+    """For each sample: the series index, the field index, the timestamp, and whether the sample starts a point."""
     values: list[Value] = []
     for found in measurements:
         rows = [(row, names) for names, held in found.rows.items() for row in held]

@@ -1,4 +1,4 @@
-"""What a reader makes of a body of line protocol."""
+"""The result and error types of the line protocol readers."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from dsdbd.model.columns import Points
 from dsdbd.text.typed_text import visible_in_json
 
 _SHOWN_TEXT = 200
-"""Characters of a line that an error shows when the line is too long."""
+"""The number of characters of an oversized line to include in an error message."""
 
 
 class LineError(msgspec.Struct, frozen=True):
-    """A line that was not stored: its number (from 1), its text, and the reason."""
+    """A rejected line, with its 1-based line number, its content and the reason."""
 
     line_number: int
     text: str
@@ -24,40 +24,43 @@ class LineError(msgspec.Struct, frozen=True):
 
     @staticmethod
     def of(number: int, line: bytes, reason: str) -> LineError:
-        """The error of a line, which is cut when it is too long."""
+        """Build the error for a line, truncating the line if it exceeds the size limit."""
         text = line.decode(errors="replace")
         return LineError(number, text if len(line) <= MAX_LINE_BYTES else text[:_SHOWN_TEXT] + "…", reason)
 
     @property
     def message(self) -> str:
-        """The sentence InfluxDB 1.x shows for a line that cannot be parsed."""
+        """The error message that InfluxDB 1.x returns for a line that cannot be parsed."""
         return f"unable to parse '{visible_in_json(self.text)}': {self.reason}"
 
 
 class Refused:
-    """Lines without a row: how many, and the first ones."""
+    """Counts rejected lines and retains the first few for the error response."""
 
     def __init__(self) -> None:
         self.count = 0
         self.first: list[LineError] = []
 
     def add(self, number: int, line: bytes, reason: str) -> None:
-        """Count a line; ``number``: from 1, of the line or of another part of a message."""
+        """Record a rejected line. ``number`` is the 1-based number of the line, or of the record in other formats."""
         self.count += 1
         if len(self.first) < MAX_REPORTED_LINES:
             self.first.append(LineError.of(number, line, reason))
 
 
 class Parsed(msgspec.Struct, frozen=True):
-    """Result of parsing a body.
+    """The result of parsing a write request body.
 
-    ``points``: the good rows, as ``Samples`` where tables would be many and small (``are_small``). A measurement has
-    several tables where its rows have quite different fields (``row_parts.points_of``); otherwise its rows are in the
-    order of their lines. Values of another type than the field's
-    first one in the body have a column of their own (``field_type.key_for``).
-    ``errors``: lines that are not line protocol; ``error_count`` counts all, the first MAX_REPORTED_LINES are kept.
-    ``conflicts``: well-formed lines whose row was dropped for the reserved name ``time``; ``conflict_count`` likewise.
-    ``rows``: number of rows in ``points``.
+    Attributes:
+        points: The valid rows. They are ``Samples`` if there would otherwise be many small tables (``are_small``). A
+            measurement whose rows have very different fields is split into several tables (``row_parts.points_of``);
+            otherwise its rows are in line order. Values whose type differs from the field's first value in the body go
+            into a separate column (``field_type.key_for``).
+        errors: The first MAX_REPORTED_LINES lines that are not valid line protocol.
+        conflicts: The first well-formed lines that were dropped because they use the reserved name ``time``.
+        rows: The number of rows in ``points``.
+        error_count: The total number of invalid lines.
+        conflict_count: The total number of lines dropped because of the reserved name.
     """
 
     points: Sequence[Points]
@@ -69,13 +72,16 @@ class Parsed(msgspec.Struct, frozen=True):
 
 
 def reserved_name(kind: str, measurement: str) -> str:
-    """Why a row is dropped that has a tag, or nothing but a field, with the name ``time``; ``kind``: tag or field."""
+    """Return the error for a row that has a tag named ``time``, or whose only field is named ``time``.
+
+    ``kind`` is "tag" or "field".
+    """
     key = "tag key" if kind == "tag" else "field name"
     return f'invalid {key}: input {kind} "time" on measurement "{measurement}" is invalid'
 
 
 def too_many_fields() -> BodyTooLarge:
-    """The error of a body that would need too many tables."""
+    """Return the error for a request body that has too many distinct sets of fields or tag keys."""
     return BodyTooLarge(
         f"nothing is stored: the body has more than {MAX_FIELD_SETS_PER_WRITE} different sets of fields or of tag "
         f"keys, or more than {MAX_COLUMNS_PER_WRITE} fields or tag keys in them; send it in several "

@@ -1,4 +1,4 @@
-"""Parses a write body of line protocol into columns of points."""
+"""The entry point for parsing a line protocol request body into columnar points."""
 
 from __future__ import annotations
 
@@ -18,22 +18,25 @@ except ImportError:
 
 _COMMENT_STRING_OR_RETURN = re.compile(rb'(?<![^\r])#[^\r]*+|"(?:\\.|[^"\\])*+"?|\r', re.DOTALL)
 IS_COMPILED = read_bodies is not line_reader.read_bodies
-"""Whether the compiled reader was built for this interpreter; without it writes take many times the processor time."""
+"""True if the compiled reader is available. Without it, writes use many times more CPU."""
 
 
 def _with_line_ends(body: bytes) -> bytes:
-    r"""``body`` with ``\n`` where a comment hides all lines that follow, because ``\r`` alone ends them."""
+    r"""Convert ``\r`` line endings to ``\n`` if a leading comment would otherwise hide all the following lines."""
     if not body.startswith(b"#") or b"\n" in body:
         return body
     return _COMMENT_STRING_OR_RETURN.sub(lambda found: b"\n" if found[0] == b"\r" else found[0], body)
 
 
 def parse_lines(body: bytes, *, precision: str, default_time_ns: int) -> Parsed:
-    """Parse a write body.
+    """Parse the line protocol body of a write request.
 
-    ``precision`` is the unit of the times in the body (``PRECISION_NS``); a line without a time gets
-    ``default_time_ns``, cut down to that unit. Raises RequestError for an unknown precision and broken UTF-16, and
-    BodyTooLarge for too many different fields; a bad line never raises.
+    ``precision`` is the unit of the timestamps in the body (see ``PRECISION_NS``). A line without a timestamp gets
+    ``default_time_ns``, truncated to that unit. Invalid lines are reported in the result and never raise.
+
+    Raises:
+        RequestError: The precision is unknown, or the body is invalid UTF-16.
+        BodyTooLarge: The body has too many distinct fields.
     """
     if precision not in PRECISION_NS:
         raise RequestError(f'invalid precision "{precision}" (use n, ns, u, us, µ, ms, s, m or h)')
@@ -42,16 +45,16 @@ def parse_lines(body: bytes, *, precision: str, default_time_ns: int) -> Parsed:
 
 
 def parse_bodies(bodies: Sequence[tuple[bytes, int]], *, unit_ns: int, rows: list[int]) -> Parsed:
-    """Parse several bodies into one result, and append the number of rows of each body to ``rows``.
+    """Parse several request bodies into one result, and append the row count of each body to ``rows``.
 
-    Each body comes with the timestamp of its lines that have none, which is not truncated to the unit. Line numbers in
-    errors start at 1 in each body. Raises as ``parse_lines`` does.
+    Each body is paired with the default timestamp for its lines, which is not truncated to the unit. Line numbers in
+    errors start at 1 in each body. Raises the same errors as ``parse_lines``.
     """
     return read_bodies([(_as_text(body), default_time_ns) for body, default_time_ns in bodies], unit_ns, rows)
 
 
 def _as_text(body: bytes) -> bytes:
-    # Two letters start neither a comment nor UTF-16, and every byte order mark of UTF-8 has 0xEF.
+    # Fast path: a body that starts with two letters is not a comment or UTF-16, and a UTF-8 BOM contains 0xEF.
     if body[:2].isalpha() and 0xEF not in body:
         return body
     try:

@@ -1,7 +1,7 @@
-r"""Writes points as line protocol: each row a line with a time in nanoseconds.
+"""Formatting of points as line protocol, one line per row, with nanosecond timestamps.
 
-Parsing the lines gives the same points again. Field names that line protocol cannot express, such as one that ends with
-a backslash, can only come from aliases of queries; the receiver refuses such a line.
+Parsing the output yields the same points. Field names that line protocol cannot express, such as a name that ends with
+a backslash, can only come from query aliases; the receiver rejects such lines.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ _TEXT = pa.string()
 
 
 def format_lines(points: Points, start: int, stop: int) -> Any:
-    """Rows ``start`` to ``stop`` as an Arrow ``string`` array of lines with their line ends.
+    """Format rows ``start`` to ``stop`` as an Arrow ``string`` array of newline-terminated lines.
 
-    Rows without any value that line protocol can express (not a number, infinity) are left out. The work of a few
-    thousand rows takes some milliseconds.
+    Line protocol cannot express NaN or infinity, so rows without any other value are omitted. Formatting a few thousand
+    rows takes a few milliseconds.
     """
     cells = [_cells(key, column.slice(start, stop)) for key, column in points.fields.items()]
     if not cells or stop <= start:
@@ -57,7 +57,7 @@ def joined(lines: Any) -> bytes:
 
 
 def _keys(points: Points, start: int, stop: int) -> Any:
-    """The key of each row, which is line protocol already."""
+    """Return the series key of each row. Series keys are already escaped as line protocol."""
     places, rows = np.unique(points.series_index[start:stop], return_inverse=True)
     keys = pa.array([points.series[place] for place in places.tolist()], pa.binary())
     return keys.cast(_TEXT).take(pa.array(rows))

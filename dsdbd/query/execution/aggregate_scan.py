@@ -27,14 +27,14 @@ from dsdbd.query.tables.table import NO_SERIES_KEYS, Table, encode_series_keys
 
 TimeRange = tuple[int, int]
 _MAX_COMPILED_SEGMENT_ROWS = 4_096
-"""NumPy is quicker than the kernel at reducing longer runs."""
+"""The maximum average run length for the compiled kernel. NumPy reduces longer runs faster."""
 
 
 class _Segments(msgspec.Struct, frozen=True):
-    """Segments of rows that share a series and a time bucket.
+    """Ranges of consecutive rows that share a series and a time bucket.
 
-    ``starts``: int64[s], first row of each segment. ``series``, ``group`` and ``bucket`` are those of its rows, as in
-    Table.
+    ``starts`` holds the first row of each segment. ``series``, ``group`` and ``bucket`` have one entry per segment,
+    with the same meaning as in ``Table``.
     """
 
     starts: Int64s
@@ -46,9 +46,9 @@ class _Segments(msgspec.Struct, frozen=True):
 def aggregate_rows(
     plan: SelectPlan, rows: ScannedRows, scanned: TimeRange
 ) -> tuple[AggregateStates | None, list[Table | None]]:
-    """Aggregate states of the calls that have some, and for each call its points; None for a call with states.
+    """Reduce scanned rows to aggregate states and to one table of points per call.
 
-    ``scanned``: first and last time, inclusive, of the scan.
+    The table is None for a call that uses aggregate states. ``scanned`` is the inclusive time range of the scan.
     """
     compiled = _aggregate_compiled(plan, rows, scanned)
     if compiled is not None:
@@ -84,7 +84,7 @@ def aggregate_rows(
 
 def _folded(plan: SelectPlan, rows: ScannedRows, states: AggregateStates) -> AggregateStates:
     """Merge the states of segments that have the same group and bucket."""
-    # The buckets of one series are distinct and in order, except where a clock is set back.
+    # The buckets of a single series are already distinct and sorted, unless the local clock is set back.
     is_folded = len(rows.run_starts) == 1 and not plan.timezone
     return states if is_folded else fold_states(plan.calls, states, plan.grid_ns)
 
@@ -115,14 +115,14 @@ def _aggregate_compiled(
         states = _with_values(states)
     if not is_point:
         return states, [None] * len(calls)
-    # The result has no other column of the point, so its series does not matter.
+    # The result contains no other column of the point, so its series is not needed.
     time, value = states.columns["0:time"].values, states.columns["0:value"]
     series, point = np.zeros(len(time), dtype=np.int32), {"value": Column(value.type, value.values)}
     return None, [Table(rows.groups, NO_SERIES_KEYS, states.group, states.bucket, time, series, point)]
 
 
 def aggregate_every_row(plan: SelectPlan, rows: ScannedRows) -> AggregateStates:
-    """Return the states of a plan whose calls all have states, including groups in which no call has a value."""
+    """Return the aggregate states for a plan whose calls all use states, keeping groups that have no values."""
     segments = _segments(plan, rows)
     columns = {"n": Column(FieldType.INTEGER, run_lengths(segments.starts, len(rows)))}
     for position, call in enumerate(plan.calls):
@@ -154,7 +154,7 @@ def _segments(plan: SelectPlan, rows: ScannedRows) -> _Segments:
 def _value_mask(
     plan: SelectPlan, call: CallPlan, column: Column, rows: ScannedRows, scanned: TimeRange
 ) -> Bools | None:
-    """Rows in which a call has a value, within its time range; None for all rows."""
+    """Return a mask of the rows in the call's time range that have a value, or None if all rows qualify."""
     mask = None if column.valid is None or bool(column.valid.all()) else column.valid
     low, high = plan.call_range(call)
     if (low, high) != scanned:
@@ -166,7 +166,7 @@ def _value_mask(
 def _selected_points(
     plan: SelectPlan, call: CallPlan, rows: ScannedRows, segments: _Segments, value: Column, mask: Bools | None
 ) -> Table:
-    """The point that ``min``, ``max``, ``first`` or ``last`` selects in each group and bucket."""
+    """Return the point that ``min``, ``max``, ``first`` or ``last`` selects in each group and bucket."""
     selected, segment = _select_in_segments(call, rows, segments, value, mask)
     order = group_order(rows.groups, segments.group[segment], segments.bucket[segment], plan.grid_ns)
     if order is not None:
@@ -179,7 +179,7 @@ def _selected_points(
     )
     series_keys, series = _series_keys(rows, segments.series[segment[places]])
     if len(places) > len(starts):
-        # Points of several series that are equal in value and time: the series decide.
+        # Break ties in value and timestamp by series key.
         remaining, run = select_rows(np.arange(len(places)), run, [(lambda which: series[which], False)])
         places, series = places[remaining], series[remaining]
     selected, segment = selected[places], segment[places]
@@ -192,7 +192,7 @@ def _selected_points(
 def _top_points(
     plan: SelectPlan, call: CallPlan, rows: ScannedRows, segments: _Segments, value: Column, mask: Bools | None
 ) -> Table:
-    """The points that ``top``, ``bottom`` or ``sample`` selects in each group and bucket."""
+    """Return the points that ``top``, ``bottom`` or ``sample`` selects in each group and bucket."""
     lengths = run_lengths(segments.starts, len(rows))
     places = np.arange(len(rows)) if mask is None else np.flatnonzero(mask)
     segment = np.repeat(np.arange(len(lengths)), lengths)[places]
@@ -212,14 +212,14 @@ def _top_points(
 def _select_in_segments(
     call: CallPlan, rows: ScannedRows, segments: _Segments, value: Column, mask: Bools | None
 ) -> tuple[Int64s, Int64s]:
-    """The selected row of each segment with a value, and the number of the segment."""
+    """Return the selected row and the segment index for each segment that has a value."""
     if call.function in ("first", "last"):
         edges = edge_rows(call.function, mask, segments.starts, len(rows))
         segment = np.flatnonzero(edges >= 0)
         return edges[segment], segment
     number = np.repeat(np.arange(len(segments.starts)), run_lengths(segments.starts, len(rows)))
     selected = np.arange(len(rows)) if mask is None else np.flatnonzero(mask)
-    # Times ascend within a segment, so the first of equal values is the earliest.
+    # Timestamps ascend within a segment, so the first of several equal values is the earliest.
     selected, number = select_rows(
         selected, number[selected], selection_criteria(call.function, value, rows.time_ns)[:1]
     )
@@ -234,7 +234,7 @@ def _series_keys(rows: ScannedRows, series: Int32s) -> tuple[object, Int32s]:
 def _all_points(
     plan: SelectPlan, call: CallPlan, rows: ScannedRows, segments: _Segments, value: Column, mask: Bools | None
 ) -> Table:
-    """All points with a value. Their series are included only where they order points of equal time."""
+    """Return all points that have a value, with series keys only if they are needed to break timestamp ties."""
     lengths = run_lengths(segments.starts, len(rows))
     group, bucket = np.repeat(segments.group, lengths), np.repeat(segments.bucket, lengths)
     columns = {"value": value}

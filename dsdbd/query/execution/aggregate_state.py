@@ -1,13 +1,16 @@
-"""Aggregate states: a row for each group and time bucket, with columns of numbers for each call.
+"""Aggregate states: one row per group and time bucket, with numeric columns for each call.
 
-A state is the smallest set of numbers that can be merged and gives the final value: ``n`` (number of values), ``sum``,
-``wraps`` (of a mean, where a sum of integers does not fit, see ``wide_sums``), ``low``, ``high``, ``m2`` (squared
-distances from the mean), or ``time`` and ``value`` of the first or last point.
-Merging is associative and commutative, so any split over pieces, shards and nodes gives the same answer. Deviations
-merge as in Chan, Golub, LeVeque, "Updating formulae and a pairwise algorithm for computing sample variances" (1979).
+A state is the minimal set of numbers that can be merged and from which the final value can be computed: ``n`` (the
+number of values), ``sum``, ``wraps`` (the overflow count of an integer sum for a mean; see ``wide_sums``), ``low``,
+``high``, ``m2`` (the sum of squared deviations from the mean), or the ``time`` and ``value`` of the first or last
+point.
 
-Column names consist of the number of the call and the state, such as ``3:sum``. The column ``n`` counts rows, and is
-shared by the calls with a value in every row; other calls have a count of their own, ``3:n``.
+Merging is associative and commutative, so the result does not depend on how rows are split across chunks, shards and
+nodes. Deviations are merged as in Chan, Golub, LeVeque, "Updating formulae and a pairwise algorithm for computing
+sample variances" (1979).
+
+A column name consists of the call's index and the state name, such as ``3:sum``. The column ``n`` counts rows and is
+shared by all calls that have a value in every row. Any other call has a separate count, such as ``3:n``.
 """
 
 from __future__ import annotations
@@ -32,10 +35,10 @@ _FOLDS: dict[str, Any] = {"n": np.add, "sum": np.add, "low": np.minimum, "high":
 
 
 class AggregateStates(msgspec.Struct, frozen=True):
-    """States of n groups and time buckets.
+    """Aggregate states with one row per group and time bucket.
 
-    ``group``: int32[n], position in ``groups``. ``bucket``: int64[n], start of the time bucket. ``columns``: the
-    states.
+    ``group`` (int32) holds each row's index into ``groups``, ``bucket`` (int64) the start of its time bucket, and
+    ``columns`` the states.
     """
 
     groups: GroupSet
@@ -47,24 +50,24 @@ class AggregateStates(msgspec.Struct, frozen=True):
         return len(self.group)
 
     def size_bytes(self) -> int:
-        """Return the memory of the rows."""
+        """Return the memory used by the rows, in bytes."""
         state_bytes: int = sum([column.values.nbytes for column in self.columns.values()])
         return self.group.nbytes + self.bucket.nbytes + state_bytes
 
     def take(self, rows: Int64s) -> AggregateStates:
-        """The given rows in the given order."""
+        """Return the rows at the given indices, in that order."""
         columns = {name: column.take(rows) for name, column in self.columns.items()}
         return AggregateStates(self.groups, self.group[rows], self.bucket[rows], columns)
 
     def counts(self, position: int) -> Int64s:
-        """Number of values of a call in each row."""
+        """Return the number of values that the call at ``position`` has aggregated in each row."""
         own = self.columns.get(f"{position}:n")
         counts: Int64s = (self.columns["n"] if own is None else own).values
         return counts
 
 
 def state_names(calls: Sequence[CallPlan]) -> set[str]:
-    """Names of the state columns that these calls need in every plan."""
+    """Return the names of the state columns that the given calls always require."""
     needed = {"sum": ["sum"], "mean": ["sum"], "stddev": ["sum", "m2"], "spread": ["low", "high"]}
     names = {f"{at}:{name}" for at, call in enumerate(calls) for name in needed.get(call.function, ())}
     return names | {"n"}
@@ -73,10 +76,10 @@ def state_names(calls: Sequence[CallPlan]) -> set[str]:
 def segment_states(
     call: CallPlan, column: Column, mask: Bools | None, starts: Int64s, time_ns: Int64s
 ) -> dict[str, Column]:
-    """States of one call for segments of rows, named without the number of the call.
+    """Compute one call's aggregate states for each segment of rows, keyed by state name without the call index.
 
-    ``starts``: int64[s], first row of each segment; segments are adjacent, not empty, and ascending in time. ``mask``:
-    rows with a value; None for all.
+    ``starts`` holds the first row of each segment. Segments are contiguous, non-empty and sorted by time. ``mask``
+    marks the rows that have a value, or is None if all rows do.
     """
     states: dict[str, Column] = {}
     if mask is not None:
@@ -105,7 +108,7 @@ def segment_states(
 
 
 def edge_rows(function: str, mask: Bools | None, starts: Int64s, size: int) -> Int64s:
-    """Row of the first or last value of each segment; -1 for a segment without a value."""
+    """Return the row of the first or last value in each segment, or -1 for a segment without values."""
     if mask is None:
         return starts if function == "first" else starts + run_lengths(starts, size) - 1
     rows = np.flatnonzero(mask)
@@ -125,7 +128,7 @@ def _integer_column(values: Any) -> Column:
 
 
 def _replace_missing_by_neutral(values: Any, mask: Bools | None, *, lowest: bool) -> Any:
-    """Replace missing values by one that changes no maximum (``lowest``) or no minimum."""
+    """Replace missing values with the identity element for a maximum (if ``lowest``) or for a minimum."""
     if mask is None:
         return values
     if values.dtype == np.bool_:
@@ -148,7 +151,7 @@ def _deviation_states(values: Any, mask: Bools | None, starts: Int64s) -> tuple[
 
 
 def concat_states(parts: Sequence[AggregateStates]) -> AggregateStates:
-    """Concatenate states of the same calls; needs at least one part."""
+    """Concatenate one or more sets of aggregate states for the same calls."""
     if len(parts) == 1:
         return parts[0]
     groups, maps = merge_groups([part.groups for part in parts])
@@ -159,7 +162,7 @@ def concat_states(parts: Sequence[AggregateStates]) -> AggregateStates:
 
 
 def _state_of(part: AggregateStates, name: str) -> Column:
-    """A state of a part; where a part has no count of its own for a call, each row has a value."""
+    """Return a state column of ``part``. A missing per-call count defaults to the row count, and wraps to 0."""
     if name.endswith(":wraps") and name not in part.columns:
         return _integer_column(np.zeros(len(part), dtype=np.int64))
     return part.columns.get(name, part.columns["n"])
@@ -227,7 +230,7 @@ def _fold_edges(call: CallPlan, states: AggregateStates, position: int, starts: 
 
 
 def final_values(call: CallPlan, position: int, states: AggregateStates) -> Column:
-    """Final values of a call in each row; missing where it has seen no value."""
+    """Compute a call's final value for each row. The value is missing if the call aggregated no values."""
     counts, valid = states.counts(position), None
     if f"{position}:n" in states.columns:
         present = counts > 0

@@ -8,11 +8,14 @@ from dsdbd.model.columns import Int64s
 from dsdbd.query.time_zones import bucket_boundaries, bucket_bounds, uniform_offset
 
 _MIN_ROWS_PER_BUCKET = 16
-"""Mean number of rows per bucket from which a search for its first row is faster than dividing every time."""
+"""The minimum average number of rows per bucket for which searching beats dividing every timestamp."""
 _MIN_ROWS = 2_048
-"""For fewer rows dividing is faster than any search."""
+"""The minimum number of rows for a search. For fewer rows, dividing every timestamp is faster."""
 _CORRECTIONS = 2
-"""Largest error of an estimated position, in rows; points usually come at regular intervals. Others are searched."""
+"""The maximum number of rows by which an estimated position is corrected before using binary search.
+
+Points usually arrive at regular intervals, so most estimates are close.
+"""
 
 BucketStarts = tuple[Int64s, Int64s, Int64s]
 """The first row, the run and the start time of every non-empty bucket of every run, in row order; int64[s] each."""
@@ -29,8 +32,7 @@ def split_into_buckets(
         interval_ns: The interval of ``GROUP BY time``.
         offset_ns: The offset of ``GROUP BY time``.
         zone: The time zone of ``tz()``, or "" for UTC.
-        ascending: The order of the result, which affects the buckets where a clock is set back.
-
+        ascending: The sort order of the result, which affects the buckets when the local clock is set back.
     """
     if zone and len(times):
         first, last = times[run_starts], times[np.append(run_starts[1:], len(times)) - 1]
@@ -43,7 +45,7 @@ def split_into_buckets(
             return _split_at_changes(bucket_of_row, run_starts)
         edges, buckets = bucket_boundaries(first_ns, last_ns, interval_ns, offset_ns, zone, ascending=ascending)
         starts, run, number = _split_at_edges(times, run_starts, edges)
-        # Where a clock is set back, a bucket can occur twice with no rows in between.
+        # When the local clock is set back, a bucket can occur twice with no rows in between.
         bucket = buckets[number]
         is_new = np.append(True, (bucket[1:] != bucket[:-1]) | (run[1:] != run[:-1]))
         return starts[is_new], run[is_new], bucket[is_new]
@@ -64,7 +66,7 @@ def _split_at_changes(numbers: Int64s, run_starts: Int64s) -> BucketStarts:
 
 
 def _split_at_edges(times: Int64s, run_starts: Int64s, edges: Int64s) -> BucketStarts:
-    """Split the runs at sorted times that cover all rows. The third array holds indexes into ``edges``."""
+    """Split the runs at the sorted timestamps ``edges``, which cover all rows. The third array indexes ``edges``."""
     if len(times) >= _MIN_ROWS:
         ends = np.append(run_starts[1:], len(times))
         lowest = np.searchsorted(edges, times[run_starts], side="right") - 1
@@ -77,7 +79,7 @@ def _split_at_edges(times: Int64s, run_starts: Int64s, edges: Int64s) -> BucketS
 
 
 def find_bucket_starts(times: Int64s, run_starts: Int64s, interval_ns: int, offset_ns: int) -> BucketStarts | None:
-    """Search for the first rows of buckets of equal length. Return None if the buckets have too few rows for that."""
+    """Find the first row of each fixed-length bucket by searching. Return None if the buckets are too small."""
     if len(times) < _MIN_ROWS:
         return None
     ends = np.append(run_starts[1:], len(times))
@@ -102,7 +104,7 @@ def _search(
     """Find the first row at or after each ``edge`` in its ``run``. The result omits empty buckets."""
     first, last = times[run_starts], times[ends - 1]
     begin, end = run_starts[run], ends[run]
-    # In floats, which cannot overflow; that they are not exact matters no more than an irregular time.
+    # Estimate in floats, which cannot overflow. Rounding errors are corrected below, like irregular timestamps.
     origin = first.astype(np.float64)
     rows_per_ns = (ends - run_starts - 1) / np.maximum(last - origin, 1.0)
     expected = np.ceil((edge - origin[run]) * rows_per_ns[run])
@@ -114,14 +116,14 @@ def _search(
     if len(wrong):
         at[wrong] = _first_rows(times, begin[wrong], end[wrong] - 1, edge[wrong])
         if bool((times[at] < edge).any()):
-            return None  # a bucket that begins before the earliest possible time
-    # An empty bucket begins at the same row as the next one.
+            return None  # a bucket starts before the minimum timestamp
+    # An empty bucket starts at the same row as the next bucket.
     filled = np.append(at[1:] != at[:-1], True)
     return at[filled], run[filled], label[filled]
 
 
 def _first_rows(times: Int64s, low: Int64s, high: Int64s, edge: Int64s) -> Int64s:
-    """The first row from ``low`` to ``high`` with a time of at least ``edge``; ``high`` without any before it."""
+    """Binary-search rows ``low`` to ``high`` for the first timestamp at or after ``edge``, defaulting to ``high``."""
     while bool((low < high).any()):
         middle = (low + high) >> 1
         before = times[middle] < edge

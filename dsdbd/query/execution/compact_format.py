@@ -32,7 +32,7 @@ _DTYPES: Final[dict[FieldType, np.dtype[Any]]] = {
 
 
 class _Part(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
-    """States or a table. ``texts`` and ``codes`` start with the measurements, followed by the tags."""
+    """Encoded aggregate states or an encoded table. ``texts`` and ``codes`` list measurements first, then tags."""
 
     texts: list[list[str]]
     codes: list[bytes]

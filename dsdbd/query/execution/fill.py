@@ -1,4 +1,4 @@
-"""Fills GROUP BY time buckets without points, as ``fill()`` says."""
+"""The ``fill()`` clause, which adds rows for GROUP BY time buckets that have no points."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from dsdbd.query.tables.sorting import run_lengths, run_starts
 from dsdbd.query.tables.table import Table
 
 _MAX_COMPILED_ROWS = 16_384
-"""Larger results are checked against the limits of a query first."""
+"""The maximum row count for the compiled kernel. Larger results must first be checked against query limits."""
 
 
 class _FilledRows(msgspec.Struct, frozen=True):
-    """Positions of the rows after filling; ``source`` int64[m] is the original row of each, -1 for an added one."""
+    """The row layout after filling. ``source`` holds each row's original index, or -1 for an added row."""
 
     source: Int64s
     group: Int32s
@@ -30,9 +30,10 @@ class _FilledRows(msgspec.Struct, frozen=True):
 
 
 def fill_buckets(plan: SelectPlan, call: CallPlan, table: Table) -> Table:
-    """Add the missing buckets of each group; ``table`` has at most one row per group and bucket, and is sorted by them.
+    """Add the missing time buckets of each group.
 
-    Without a lower bound a group starts at its first bucket. Raises RequestError above the bucket limit.
+    ``table`` must be sorted by group and bucket, with at most one row for each pair. If the query has no lower time
+    bound, each group starts at its first bucket. Raises RequestError if the bucket limit is exceeded.
     """
     if plan.fill == "none" or call.function == "distinct" or len(table) == 0:
         return table
@@ -44,9 +45,9 @@ def fill_buckets(plan: SelectPlan, call: CallPlan, table: Table) -> Table:
 
 
 def fill_calls(plan: SelectPlan, calls: Sequence[CallPlan], table: Table) -> Table:
-    """Fill several calls with one time range together; ``v0``, ``v1`` … are their values.
+    """Fill several calls that share a time range in one pass. Their values are in columns ``v0``, ``v1``, etc.
 
-    A call without any value in a group gets none there.
+    A call is not filled in a group in which it has no values at all.
     """
     if plan.fill == "none" or len(table) == 0:
         return table
@@ -73,12 +74,15 @@ def fill_calls(plan: SelectPlan, calls: Sequence[CallPlan], table: Table) -> Tab
 
 
 def _rows_shown(plan: SelectPlan) -> int:
-    """Number of buckets of a group that LIMIT and OFFSET need; 0 for all."""
+    """Return the number of buckets per group that LIMIT and OFFSET require, or 0 if all buckets are needed."""
     return plan.limit + plan.offset if plan.limit and plan.fill != "linear" else 0
 
 
 def _lay_out_rows(plan: SelectPlan, ranges: Sequence[tuple[int, int]], table: Table, most: int) -> _FilledRows:
-    """``most``: number of buckets of a group, in the direction of the answer, that are laid out; 0 for all."""
+    """Compute the row layout after filling, limited to the first ``most`` buckets per group in result order.
+
+    If ``most`` is 0, all buckets are included.
+    """
     (low_ns, _), (_, high_ns) = ranges[0], ranges[-1]
     if plan.timezone or plan.parts:
         source, of_group, bucket = lay_out_local_rows(plan, ranges, table)
@@ -102,7 +106,7 @@ def _lay_out_rows(plan: SelectPlan, ranges: Sequence[tuple[int, int]], table: Ta
     lengths = run_lengths(starts, len(table))
     row_step = (table.bucket - np.repeat(first, lengths)) // plan.interval_ns
     if bool((row_step < 0).any()):
-        # Buckets of a subquery may begin before the range; InfluxDB 1.x gives them the place of the first one.
+        # A subquery's buckets may start before the time range. InfluxDB 1.x puts them in the first bucket's slot.
         source, of_group, bucket = lay_out_local_rows(plan, ranges, table)
         return _FilledRows(source, table.group[of_group], bucket)
     if most:
@@ -146,7 +150,7 @@ def _fill_column(plan: SelectPlan, call: CallPlan, value: Column, layout: _Fille
 
 
 def _last_present(source: Int64s, group: Int32s) -> Int64s:
-    """For each position the last entry of ``source`` in its group that is not -1; -1 if there is none."""
+    """Return, for each position, the latest ``source`` entry in its group that is not -1, or -1 if none exists."""
     place = np.where(source >= 0, np.arange(len(source)), -1)
     last = np.maximum.accumulate(place)
     starts = run_starts(group)
@@ -157,11 +161,11 @@ def _last_present(source: Int64s, group: Int32s) -> Int64s:
 def _interpolate(
     plan: SelectPlan, value: Column, source: Int64s, bucket: Int64s, before: Int64s, after: Int64s
 ) -> Column:
-    """Interpolate linearly between the neighbours; not beyond the first and last value, and only for numbers.
+    """Fill gaps in a numeric column by linear interpolation, without extrapolating.
 
-    Integers are truncated, so the operations and their order must be those of InfluxDB 1.x: it starts at the previous
-    row of the answer, and counts steps as times divided by the interval and truncated, so that before 1970 a step may
-    be missing.
+    Integer results are truncated, so the arithmetic must follow InfluxDB 1.x exactly. It starts from the previous row
+    in result order and numbers each step by dividing the timestamp by the interval, rounding toward zero. A step may
+    therefore be skipped before 1970.
     """
     column = take_or_missing(value, source)
     gaps = np.flatnonzero((source < 0) & (before >= 0) & (after >= 0))

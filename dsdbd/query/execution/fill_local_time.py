@@ -1,4 +1,4 @@
-"""Fills GROUP BY time buckets that differ in length or distance: in local time, or of several time ranges."""
+"""Filling of irregular GROUP BY time buckets, which occur with ``tz()`` or with several time ranges."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from dsdbd.system import query_memory
 def lay_out_local_rows(
     plan: SelectPlan, ranges: Sequence[tuple[int, int]], table: Table
 ) -> tuple[Int64s, Int64s, Int64s]:
-    """Positions of the rows after filling, int64[m] each.
+    """Return the row layout after filling, as three int64 arrays with one entry per output row.
 
-    They are the original row (-1 for an added one), the first row of its group, and its bucket. Buckets are visited in
-    order, as in InfluxDB 1.x: a row takes the place of the next bucket even if it lies before it, which happens where a
-    clock is set back by less than the interval.
+    The arrays hold the original row index (-1 for an added row), the first row of the group, and the bucket start.
+    Buckets are visited in order, as in InfluxDB 1.x: a row fills the next bucket's slot even if it precedes that
+    bucket, which happens when the local clock is set back by less than the interval.
     """
     starts = run_starts(table.group)
     lengths = run_lengths(starts, len(table))
@@ -50,7 +50,7 @@ def lay_out_local_rows(
 
 
 def _buckets_due(plan: SelectPlan, ranges: Sequence[tuple[int, int]], table: Table) -> Int64s:
-    """Starts of the buckets that have times of the ranges; without a lower bound from the first row on."""
+    """Return the starts of all buckets that overlap the time ranges, from the first row if there is no lower bound."""
     found: list[Int64s] = []
     for low_ns, high_ns in ranges:
         bounded = plan.bounded_below or bool(found)
@@ -71,7 +71,7 @@ def check_filled_rows(plan: SelectPlan, rows: int) -> None:
 
 
 def _step_through(due: Int64s, buckets: Int64s, start: int, ascending: bool) -> tuple[Int64s, Int64s]:
-    """Lay out the rows of one group in the direction of the answer; the result is ascending."""
+    """Assign one group's rows to the expected buckets in result order, and return the layout in ascending order."""
     sign = 1 if ascending else -1
     due_list, own = (due[::sign] * sign).tolist(), (buckets[::sign] * sign).tolist()
     source: list[int] = []

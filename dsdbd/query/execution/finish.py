@@ -31,10 +31,10 @@ _KEEP_ORDER_IN_BUCKET = MULTI_POINT_SELECTORS | {"distinct"}
 def finish(
     plan: SelectPlan, partial: PartialResult, cancelled: Callable[[], bool] = never_cancelled
 ) -> Iterator[SeriesBlock]:
-    """Compute the answer, in the order of InfluxDB 1.x: by measurement, tags and time.
+    """Yield the final result in the order of InfluxDB 1.x: by measurement, tags and time.
 
-    ORDER BY time DESC reverses the groups too. Raises RequestError above the bucket limit, and QueryCancelled soon
-    after ``cancelled`` has returned True.
+    ORDER BY time DESC also reverses the groups. Raises RequestError if the bucket limit is exceeded, and QueryCancelled
+    soon after ``cancelled`` returns True.
     """
     states, tables = partial.states, partial.tables
     if not states and not any(tables):
@@ -65,7 +65,7 @@ def finish(
 
 
 def _finish_calls_together(plan: SelectPlan, states: AggregateStates) -> tuple[Table, dict[int, Column]] | None:
-    """Rows of all calls in one pass; None if the calls need rows of their own."""
+    """Compute the final rows of all calls in one pass, or return None if the calls must be finished separately."""
     columns, has_gaps = {}, False
     for call in plan.calls:
         if call.transforms or aggregates.partial_form(plan, call) != "states":
@@ -74,7 +74,7 @@ def _finish_calls_together(plan: SelectPlan, states: AggregateStates) -> tuple[T
         columns[f"v{position}"] = value = final_values(call, position, states)
         has_gaps = has_gaps or value.valid is not None
     if has_gaps and (plan.limit or plan.offset or plan.slimit or plan.soffset or not plan.bounded_below):
-        return None  # Limits and first buckets are each call's own.
+        return None  # Limits and the first bucket differ per call.
     rows = _table_of_states(states, columns)
     rows = fill_calls(plan, plan.calls, rows) if plan.interval_ns else _at_range_start(plan, rows)
     rows = _apply_limits(plan, _in_answer_order(plan, rows))
@@ -91,7 +91,7 @@ def _table_of_states(states: AggregateStates, columns: Mapping[str, Column]) -> 
 
 
 def _call_table(call: CallPlan, position: int, states: AggregateStates) -> Table:
-    """Rows in which one call has a value."""
+    """Return the final values of one call, omitting the rows in which it has no value."""
     value = final_values(call, position, states)
     rows = _table_of_states(states, {"value": Column(value.type, value.values)})
     return rows if value.valid is None else rows.where(value.valid)
@@ -107,7 +107,7 @@ def _in_answer_order(plan: SelectPlan, table: Table) -> Table:
 
 
 def _finish_call(plan: SelectPlan, call: CallPlan, table: Table, cancelled: Callable[[], bool]) -> Table:
-    """Rows of one call with their times, in the direction of the answer."""
+    """Assign timestamps to one call's rows, apply fill and transformations, and return the rows in result order."""
     if call.function in aggregates.KEEP_POINT_TIMES:
         pass
     elif plan.interval_ns:
@@ -121,7 +121,7 @@ def _finish_call(plan: SelectPlan, call: CallPlan, table: Table, cancelled: Call
         table = _in_answer_order(plan, table)
     sequences = range_starts(plan.call_ranges(call)) if plan.parts and call.transforms else []
     if sequences:
-        # Each range is a sequence of its own: there is no step from one to the next.
+        # Treat each time range as a separate sequence, so that transformations do not span the gaps.
         firsts = [plan.bucket_start(low) if plan.interval_ns else low for low in sequences]
         place = np.searchsorted(firsts, table.time, side="right")
         table = replace(table, group=table.group * (len(sequences) + 1) + place)
@@ -131,7 +131,7 @@ def _finish_call(plan: SelectPlan, call: CallPlan, table: Table, cancelled: Call
 
 
 def _apply_limits(plan: SelectPlan, table: Table) -> Table:
-    """Apply LIMIT, OFFSET, SLIMIT and SOFFSET to rows in the direction of the answer."""
+    """Apply LIMIT, OFFSET, SLIMIT and SOFFSET to rows that are in result order."""
     if plan.slimit or plan.soffset:
         starts = run_starts(table.group)
         firsts = run_starts(table.groups.name_codes[table.group[starts]])
@@ -151,7 +151,7 @@ def _apply_limits(plan: SelectPlan, table: Table) -> Table:
 
 
 def _join_calls(plan: SelectPlan, tables: list[Table]) -> tuple[Table, list[Column]]:
-    """Join the rows of all calls by group and time; a call without a row there has no value."""
+    """Outer-join the rows of all calls on group and timestamp."""
     if len(tables) == 1:
         return tables[0], [tables[0].columns["value"]]
     tables = align_groups(tables)
@@ -175,7 +175,7 @@ def _join_calls(plan: SelectPlan, tables: list[Table]) -> tuple[Table, list[Colu
 
 
 def _occurrence(table: Table) -> Int64s:
-    """Number of earlier rows with the same group and time: two calls join their first rows, then their second."""
+    """Number the rows that share a group and timestamp, so that the nth rows of different calls are joined."""
     starts = run_starts(table.group, table.time)
     return np.arange(len(table)) - np.repeat(starts, run_lengths(starts, len(table)))
 
@@ -190,7 +190,7 @@ def _series_block(plan: SelectPlan, rows: Table, calls: Mapping[int, Column]) ->
         if leaf.kind == "ref" and plan.refs[leaf.index].type == "unknown":
             return None
         if column is None and leaf.kind == "call" and plan.fill == "number":
-            # What a series shows must not depend on whether other series, or pages, have values.
+            # The output for a series must not depend on whether other series or pages have values.
             kind = known_call_type(plan.calls[leaf.index])
             column = None if kind is None else Column.missing(kind, len(rows))
         if column is not None and plan.fill == "number" and plan.fill_value is not None:
@@ -208,7 +208,7 @@ def _series_block(plan: SelectPlan, rows: Table, calls: Mapping[int, Column]) ->
 
 
 def nan_to_missing(column: Column) -> Column:
-    """Replace not-a-number by a missing value, because JSON cannot represent it."""
+    """Replace NaN with a missing value, because JSON cannot represent NaN."""
     if column.type is not FieldType.FLOAT:
         return column
     bad = np.isnan(column.values)

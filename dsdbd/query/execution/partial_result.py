@@ -19,37 +19,40 @@ from dsdbd.query.tables.table import Table, concat_tables, sort_table
 from dsdbd.system import query_memory
 
 _FOLD_ROWS = 1 << 20
-"""Number of collected state rows from which they are folded."""
+"""The number of newly collected aggregate state rows that triggers a merge."""
 
 
 class TooManyRows(Exception):
-    """A page of the answer exceeds its row limit, and the pager must fetch smaller ones. Users never see it."""
+    """Raised when a result page exceeds its row limit, so that the pager retries with smaller pages.
+
+    This exception is never shown to users.
+    """
 
 
 class PartialResult(msgspec.Struct, frozen=True):
-    """Partial result of a plan for some shards.
+    """The partial result of running a plan on a subset of the shards.
 
-    ``states``: of the calls that travel as aggregate states, sorted by group and bucket. ``tables``: one per call, or
-    one of raw points, sorted by group, bucket, time and series. Empty parts are None.
+    ``states`` holds the aggregate states, sorted by group and bucket. ``tables`` holds one table of points per call, or
+    a single table for a raw query, sorted by group, bucket, time and series. Empty parts are None.
     """
 
     states: AggregateStates | None
     tables: tuple[Table | None, ...]
 
     def size_bytes(self) -> int:
-        """Return the memory of the rows."""
+        """Return the memory used by the rows, in bytes."""
         return sum([part.size_bytes() for part in (self.states, *self.tables) if part is not None])
 
 
 class SchemaAndPartial(msgspec.Struct, frozen=True):
-    """The schemas in some shards and their partial result, which is None if it has too many rows."""
+    """The measurement schemas and the partial result of a set of shards. ``partial`` is None if it is too large."""
 
     schema: dict[str, MeasurementSchema]
     partial: PartialResult | None
 
 
 class PartialCollector(msgspec.Struct):
-    """Merges parts of a partial result as they arrive; ``most_rows`` limits its rows, 0 for any number."""
+    """Merges the parts of a partial result as they arrive. ``most_rows`` is the row limit, or 0 for no limit."""
 
     plan: SelectPlan
     most_rows: int = 0
@@ -65,7 +68,7 @@ class PartialCollector(msgspec.Struct):
         self.tables = [[] for _ in range(max(len(self.plan.calls), 1))]
 
     def add(self, states: AggregateStates | None, tables: Sequence[Table | None]) -> None:
-        """Add a part. Raises TooManyRows if a slice is too large, RequestError or Overloaded if memory is short."""
+        """Add a part. Raises TooManyRows if the page is too large, or RequestError or Overloaded at a memory limit."""
         if states is not None and len(states):
             self.states.append(states)
             self.state_rows += len(states)
@@ -92,7 +95,7 @@ class PartialCollector(msgspec.Struct):
         return fold_states(self.plan.calls, concat_states(self.states), self.plan.grid_ns)
 
     def result(self) -> PartialResult:
-        """The merged partial result."""
+        """Merge the collected parts and return the partial result."""
         states = None
         if self.states:
             states = self.states[0] if len(self.states) == 1 else self._fold_states()
@@ -125,7 +128,7 @@ def encode_partial(partial: PartialResult, *, compact: bool = False) -> bytes:
 
 
 def decode_partial(plan: SelectPlan, data: bytes) -> PartialResult:
-    """Decode a partial result; raises CorruptData, also for the result of another plan."""
+    """Decode a partial result. Raises CorruptData if the data is invalid or does not match the plan."""
     states, tables = compact_format.decode_parts(data) if data.startswith(compact_format.MAGIC) else decode_parts(data)
     if len(tables) != max(len(plan.calls), 1):
         raise CorruptData("a partial query result does not belong to the plan it was asked for")

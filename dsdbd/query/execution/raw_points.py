@@ -1,4 +1,4 @@
-"""Reduces scanned rows to the rows of a query without functions."""
+"""Partial results of raw queries, which select fields without aggregating them."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dsdbd.query.tables.table import Table, encode_series_keys, sort_table
 
 
 def raw_point_table(plan: SelectPlan, rows: ScannedRows, *, all_rows: bool = False) -> Table:
-    """Rows with a value in at least one selected field, or all rows with ``all_rows``."""
+    """Return the rows that have a value in at least one selected field, or all rows if ``all_rows`` is set."""
     columns = {f"r{index}": rows.column(ref) for index, ref in enumerate(plan.refs)}
     series_set = rows.points.series
     series_keys, series_of_run = encode_series_keys(series_set.all_keys, series_set.numbers[rows.run_series])
@@ -24,12 +24,12 @@ def raw_point_table(plan: SelectPlan, rows: ScannedRows, *, all_rows: bool = Fal
         if not ref.is_tag:
             has_value = np.ones_like(has_value) if valid is None else has_value | valid
     table = table.where(has_value)
-    # All parts together are sorted anyway.
+    # Sort only to apply LIMIT; the merged result is sorted later anyway.
     return limit_rows(plan, sort_table(table)) if plan.limit else table
 
 
 def limit_rows(plan: SelectPlan, table: Table) -> Table:
-    """Drop the rows of each group that LIMIT and OFFSET exclude, so that they need not travel."""
+    """Keep only the first LIMIT + OFFSET rows of each group, to avoid sending rows that cannot be in the result."""
     if not plan.limit:
         return table
     keep = plan.limit + plan.offset

@@ -1,4 +1,4 @@
-"""Stored rows as Arrow record batches, in no particular order: what SQL reads of a measurement."""
+"""Scans that return stored rows as unordered Arrow record batches for the SQL engine."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ TIME = "time"
 
 
 class RowBatches(msgspec.Struct, frozen=True):
-    """Record batches with the time in nanoseconds, then the plan's references in their order.
+    """Arrow record batches whose columns are the timestamp in nanoseconds and the plan's fields and tags, in order.
 
-    Tags are dictionaries, each batch with its own.
+    Tags are dictionary-encoded, with a separate dictionary in each batch.
     """
 
     batches: list[Any]
@@ -68,7 +68,10 @@ def read_batches(
     cancelled: Callable[[], bool],
     most_rows: int = 0,
 ) -> RowBatches:
-    """Return all batches of ``scan_batches``. Raises TooManyRows if a slice with ``most_rows`` is too large."""
+    """Collect the batches of ``scan_batches``.
+
+    If ``most_rows`` is set, raises TooManyRows when the batches exceed that row count or the memory limit for a page.
+    """
     batches: list[Any] = []
     rows = size_bytes = 0
     for batch in scan_batches(plan, source, readers, cancelled):
@@ -82,9 +85,9 @@ def read_batches(
 
 
 def encode_batches(rows: RowBatches) -> bytes:
-    """Encode batches for another node, as one Arrow IPC stream.
+    """Encode record batches as one Arrow IPC stream to send to another node.
 
-    A zero byte goes first, because an answer without any byte says that there are too many rows.
+    The stream is prefixed with a zero byte, because an empty response means that there were too many rows.
     """
     sink = pa.BufferOutputStream()
     if rows.batches:
@@ -96,7 +99,7 @@ def encode_batches(rows: RowBatches) -> bytes:
 
 
 def decode_batches(data: bytes) -> RowBatches:
-    """Decode batches of another node. Raises CorruptData."""
+    """Decode record batches received from another node. Raises CorruptData if they are invalid."""
     if data == b"\0":
         return RowBatches([])
     try:

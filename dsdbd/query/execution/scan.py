@@ -1,4 +1,4 @@
-"""Scans a shard for a plan: filtered rows with their groups, and columns for fields and tags."""
+"""Shard scans for a query plan, which yield filtered rows with their groups and field and tag columns."""
 
 from __future__ import annotations
 
@@ -22,11 +22,14 @@ from dsdbd.query.tables.sorting import run_lengths
 
 
 class ScannedRows(msgspec.Struct, frozen=True):
-    """Rows of one measurement and shard that pass the filter, in runs of one series with ascending times.
+    """The rows of one measurement and shard that pass the filter, in runs of one series sorted by time.
 
-    ``row_numbers``: int64[n], positions of the rows in ``points``; None for all. ``run_series`` and ``run_group``:
-    int32[r], position of each run in ``points.series`` and in ``groups``. ``run_starts``: int64[r], first row of each
-    run. ``derived``: the rows are those of a subquery, whose tags may be columns.
+    Attributes:
+        row_numbers: The indices of the rows in ``points`` (int64), or None if all rows passed.
+        run_series: For each run, the index of its series in ``points.series`` (int32).
+        run_group: For each run, the index of its group in ``groups`` (int32).
+        run_starts: For each run, the index of its first row (int64).
+        derived: True if the rows come from a subquery, whose tags may be stored as columns.
     """
 
     points: Piece
@@ -51,9 +54,9 @@ class ScannedRows(msgspec.Struct, frozen=True):
         *,
         every_row: bool = False,
     ) -> Iterator[ScannedRows]:
-        """Scan a time range, both ends included, and yield the pieces with rows that pass the filter.
+        """Scan an inclusive time range and yield chunks of the rows that pass the filter.
 
-        ``every_row``: also rows without a value in the columns of the plan.
+        If ``every_row`` is set, rows without a value in any of the plan's columns are included.
         """
         refs = [*plan.refs, *(call.ref for call in plan.calls)]
         derived = measurement.derived
@@ -78,7 +81,7 @@ class ScannedRows(msgspec.Struct, frozen=True):
                 points, groups, None, points.run_series, group, points.run_starts, points.time_ns, derived
             )
             if measurement.filter is not None:
-                # A statement may name a tag thousands of times.
+                # Cache lookups, because a statement may reference the same tag thousands of times.
                 lookup = cache(_FilterColumns(rows).lookup)
                 rows = rows.where(to_mask(evaluate(measurement.filter, lookup), len(rows)))
             if len(rows):
@@ -88,9 +91,10 @@ class ScannedRows(msgspec.Struct, frozen=True):
     def together(
         plan: SelectPlan, measurements: Sequence[MeasurementPlan], reader: JoiningReader, lower: int, upper: int
     ) -> tuple[list[ScannedRows], Mapping[str, ShardReader]]:
-        """The rows of many small measurements at once, and readers of those that are left to be read.
+        """Scan many small measurements together, and return their rows and readers for the remaining measurements.
 
-        The measurements must have the same predicate, and no filter of rows. The plan must read each field as one type.
+        The measurements must have the same tag predicate and no row filter. The plan must read each field as a single
+        type.
         """
         refs = [ref for ref in (*plan.refs, *(call.ref for call in plan.calls)) if ref.type not in ("tag", "unknown")]
         types = {ref.name: ref.field_type for ref in refs}
@@ -112,7 +116,7 @@ class ScannedRows(msgspec.Struct, frozen=True):
         return found, left
 
     def where(self, mask: Bools) -> ScannedRows:
-        """Filter the rows; not for rows that are filtered already."""
+        """Return the rows for which ``mask`` is True. Must not be called on rows that are already filtered."""
         row_numbers = np.flatnonzero(mask)
         if len(row_numbers) == len(mask):
             return self
@@ -121,11 +125,11 @@ class ScannedRows(msgspec.Struct, frozen=True):
         return ScannedRows(self.points, self.groups, row_numbers, series, group, starts, times, self.derived)
 
     def repeat_per_row(self, per_run: Any) -> Any:
-        """Repeat a value per run for each of its rows."""
+        """Expand an array with one value per run into an array with one value per row."""
         return np.repeat(per_run, run_lengths(self.run_starts, len(self)))
 
     def column(self, ref: Ref, *, cast: bool = True) -> Column:
-        """Return the values of a field or tag in every row; without ``cast``, in their stored type."""
+        """Return the column of a field or tag. If ``cast`` is False, the values keep their stored type."""
         if ref.type == "unknown":
             return Column.missing(FieldType.FLOAT, len(self))
         if ref.is_tag and not (self.derived and ref.name in self.points.fields):
@@ -141,11 +145,11 @@ class ScannedRows(msgspec.Struct, frozen=True):
 def _row_limit(
     plan: SelectPlan, measurement: MeasurementPlan, reader: ShardReader, field_names: set[str]
 ) -> Edge | None:
-    """Number of first or last rows of each series that suffice; None for all.
+    """Return the per-series row limit that can be pushed down to the scan, or None if all rows are needed.
 
-    For raw points it is LIMIT plus OFFSET, for a single ``first`` or ``last`` over all times it is one. Every scanned
-    row must then count: there may be no row filter, and no column that is read as an incompatible type, whose values
-    are missing.
+    The limit is LIMIT plus OFFSET for a raw query, and 1 for a single ``first`` or ``last`` without GROUP BY time. It
+    only applies if every scanned row contributes to the result, so there must be no row filter and no column that is
+    read as an incompatible type.
     """
     edge = None if measurement.filter is not None else _edge(plan, len(field_names))
     if edge is None:
@@ -160,7 +164,7 @@ def _row_limit(
 
 
 def _edge(plan: SelectPlan, fields: int) -> Edge | None:
-    """Number of first or last rows of each series that suffice where every row counts; None for all."""
+    """Return the plan's per-series row limit, assuming that no row is filtered out, or None if there is no limit."""
     if not plan.calls:
         return Edge(plan.limit + plan.offset, newest=not plan.ascending) if plan.limit else None
     call, *others = plan.calls
@@ -170,7 +174,7 @@ def _edge(plan: SelectPlan, fields: int) -> Edge | None:
 
 
 class _FilterColumns(msgspec.Struct, frozen=True):
-    """Columns for the leaves of a row filter."""
+    """Resolves the field and tag references of a row filter to columns."""
 
     rows: ScannedRows
 

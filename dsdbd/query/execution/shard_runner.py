@@ -1,4 +1,4 @@
-"""Runs a plan on the shards of this node: scans them, filters rows and folds them into one partial result."""
+"""Runs a plan on local shards by scanning them, filtering the rows and reducing them to one partial result."""
 
 from __future__ import annotations
 
@@ -31,13 +31,12 @@ def run_partial(
     cancelled: Callable[[], bool],
     most_rows: int = 0,
 ) -> PartialResult:
-    """Run a plan on shards of one (database, policy). Blocks; call it in a worker thread.
+    """Run a plan on shards of one database and retention policy. This blocks, so call it in a worker thread.
 
     Raises:
         QueryCancelled: ``cancelled`` returned True.
-        TooManyRows: the result exceeds ``most_rows`` (0 for no limit), or has very long texts.
-        RequestError: the query needs more rows in memory than the limit.
-
+        TooManyRows: The result exceeds ``most_rows`` (0 means no limit) or contains very long strings.
+        RequestError: The query exceeds the limit on rows in memory.
     """
     collected = PartialCollector(plan, most_rows)
     measurements = _measurements(plan, source)
@@ -76,9 +75,10 @@ def _add(
 def _add_small(
     plan: SelectPlan, measurements: Sequence[MeasurementPlan], reader: ShardReader, collected: PartialCollector
 ) -> Mapping[str, ShardReader] | None:
-    """Add the rows of small measurements, where there are many; returns readers of the others, None for all.
+    """Scan the small measurements together and add their rows to ``collected``.
 
-    Each measurement by itself would take as long as thousands of rows.
+    Return readers for the remaining measurements, or None if a combined scan is not possible. The overhead of scanning
+    a measurement separately equals the cost of thousands of rows.
     """
     if not isinstance(reader, JoiningReader):
         return None
@@ -87,7 +87,7 @@ def _add_small(
         return None
     refs = {ref for ref in (*plan.refs, *(call.ref for call in plan.calls)) if ref.type not in ("tag", "unknown")}
     if len({ref.name for ref in refs}) < len(refs):
-        return None  # a joined scan reads each field as one type
+        return None  # a combined scan reads each field as a single type
     scanned = read_range(plan)
     found, left = ScannedRows.together(plan, measurements, reader, *scanned)
     for rows in found:
@@ -96,7 +96,7 @@ def _add_small(
 
 
 def _from_bucket_start(plan: SelectPlan) -> SelectPlan:
-    """Extend a plan to the start of its first bucket, which rows of a subquery may have as their time."""
+    """Extend a plan's time range to the start of its first bucket, which subquery rows may use as their timestamp."""
     if not plan.interval_ns or not plan.bounded_below:
         return plan
     return replace(plan, min_ns=plan.bucket_start(plan.min_ns))
@@ -109,9 +109,10 @@ def run_aggregates(
     cancelled: Callable[[], bool],
     most_rows: int = 0,
 ) -> PartialResult:
-    """Aggregate as SQL does: every row that passes the filter belongs to a group, whichever fields it has.
+    """Aggregate with SQL semantics: every row that passes the filter counts, regardless of which fields it has.
 
-    The state ``n`` is the row count of each group, so the plan needs no calls. Raises like ``run_partial``.
+    The state ``n`` is the row count of each group, so the plan does not need any calls. Raises the same errors as
+    ``run_partial``.
     """
     collected = PartialCollector(plan, most_rows)
     for rows in scan_every_row(plan, source, readers, cancelled):

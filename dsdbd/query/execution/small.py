@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from dsdbd.query.schema import Schemas
 
 _MAX_ENCODED_BYTES = 4_096
-"""The encoded size of a statement or a plan reflects the number of its columns, conditions and measurements."""
+"""The maximum encoded size of a small statement or plan, a proxy for its number of columns and conditions."""
 _MAX_MEASUREMENTS = 4
 _MAX_FIELDS = 256
 _MAX_PARTIAL_BYTES = 32 * SMALL_ANSWER_CELLS
@@ -26,7 +26,7 @@ _encoder = msgspec.msgpack.Encoder()
 
 
 def is_small_statement(select: ast.Select) -> bool:
-    """Return whether a statement is short and reads only a few measurements, each by its name."""
+    """Return True if a statement is short and reads only a few measurements, without regexes or subqueries."""
     return (
         len(select.sources) <= _MAX_MEASUREMENTS
         and all(type(source) is ast.Measurement and source.regex is None for source in select.sources)
@@ -35,7 +35,7 @@ def is_small_statement(select: ast.Select) -> bool:
 
 
 def is_small_schema(schemas: Schemas) -> bool:
-    """Return whether wildcards expand to few columns."""
+    """Return True if the schemas are small enough that wildcards expand to only a few columns."""
     return sum(len(one.fields) + len(one.tags) for found in schemas.values() for one in found.values()) <= _MAX_FIELDS
 
 
@@ -48,7 +48,7 @@ def is_small_plan(plan: SelectPlan) -> bool:
 
 
 def is_small_result(plan: SelectPlan, partial: PartialResult) -> bool:
-    """Return whether the final rows of a partial result are few, including those that ``fill()`` adds."""
+    """Return True if a partial result produces few final rows, including the rows that ``fill()`` adds."""
     if not is_small_plan(plan) or partial.size_bytes() > _MAX_PARTIAL_BYTES:
         return False
     lead = rows = groups = 0
