@@ -185,7 +185,7 @@ def _unpacked(table: bytes) -> bytes:
     """Decompress the payload of a compressed batch. Raises CorruptData or OSError if it is invalid."""
     size = int.from_bytes(table[:4], "little")
     if size > _MAX_PACKED_BYTES:
-        raise CorruptData(f"packed batch says that it has {size} bytes")
+        raise CorruptData(f"compressed batch declares an invalid size of {size} bytes")
     unpacked: bytes = _packer.decompress(table[4:], decompressed_size=size, asbytes=True)
     return unpacked
 
@@ -219,7 +219,7 @@ def _array_length(encoded: bytes | memoryview) -> int:
         return first & 0xF
     width = {0xDC: 2, 0xDD: 4}.get(first)
     if width is None:
-        raise CorruptData("series keys of a batch are no list")
+        raise CorruptData("series keys of a batch are not a list")
     return int.from_bytes(encoded[1 : 1 + width], "big")
 
 
@@ -249,7 +249,7 @@ def _decode_points(item: _EncodedPoints, series: Sequence[bytes]) -> Points:
     index = columns["series"].astype(np.int32, copy=False)
     time_ns = columns["time"].astype(np.int64, copy=False)
     if len(index) and (int(index.min()) < 0 or int(index.max()) >= len(series)):
-        raise CorruptData(f"batch of measurement {item.measurement!r} names a series it does not hold")
+        raise CorruptData(f"batch of measurement {item.measurement!r} references a series that it does not contain")
     own = columns.get("version")
     versions = None if own is None else own.astype(np.int64, copy=False)
     return Points(item.measurement, series, index, time_ns, fields, versions)

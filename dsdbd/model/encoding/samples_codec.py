@@ -122,7 +122,7 @@ def _check(samples: Samples) -> None:
 
 
 def _misfit() -> CorruptData:
-    return CorruptData("batch of samples has columns that do not fit together")
+    return CorruptData("batch of samples has inconsistent columns")
 
 
 def _are_places(places: Int32s, things: Sequence[object]) -> bool:

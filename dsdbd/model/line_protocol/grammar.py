@@ -76,7 +76,7 @@ def problem_of(line: bytes, unit_ns: int) -> str:
         read_point(line, unit_ns)
     except LineProblem as problem:
         return str(problem)
-    raise AssertionError(f"the compiled reader refuses a good line: {line[:200]!r}")
+    raise AssertionError(f"the compiled reader rejected a valid line: {line[:200]!r}")
 
 
 def scan_point(line: str) -> ScannedPoint:
@@ -145,7 +145,7 @@ def _scan_fields(line: str, at: int, key_bytes: int) -> tuple[int, list[tuple[st
     cells: list[tuple[str, Value]] = []
     while True:
         match = _FIELD_KEY.match(line, at)
-        assert match is not None, "the pattern matches the empty text"
+        assert match is not None, "the pattern matches the empty string"
         key_end = match.end()
         if key_end >= len(line) or line[key_end] != "=":
             raise LineProblem("missing field key" if line.startswith(",=", key_end) else "invalid field format")
@@ -172,7 +172,7 @@ def _scan_value(line: str, start: int, key: str) -> tuple[int, Value]:
     if line[start] == '"':
         return _scan_string(line, start, key)
     match = _TOKEN.match(line, start)
-    assert match is not None, "the pattern matches the empty text"
+    assert match is not None, "the pattern matches the empty string"
     token = match.group()
     if token[0] in "0123456789.-Nn":
         return match.end(), _number(token)
@@ -217,7 +217,7 @@ def _number(token: str) -> float | int:
 
 def _scan_time(line: str, start: int) -> int | None:
     match = _TIME.match(line, start)
-    assert match is not None, "the pattern matches the empty text"
+    assert match is not None, "the pattern matches the empty string"
     text = match.group()
     end = match.end()
     if end < len(line) and line[end] != " ":

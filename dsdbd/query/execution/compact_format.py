@@ -98,14 +98,14 @@ def decode_parts(data: bytes) -> tuple[AggregateStates | None, list[Table | None
 
 def _array(data: bytes, dtype: np.dtype[Any], rows: int) -> Any:
     if len(data) != rows * dtype.itemsize:
-        raise ValueError("its columns have different lengths")
+        raise ValueError("column lengths differ")
     return np.frombuffer(data, dtype)
 
 
 def _positions(data: bytes, rows: int, size: int) -> Int32s:
     positions: Int32s = _array(data, _INT32, rows)
     if rows and int(positions.view(np.uint32).max()) >= size:
-        raise ValueError("it refers to a group or series that it does not contain")
+        raise ValueError("a group or series index is out of range")
     return positions
 
 

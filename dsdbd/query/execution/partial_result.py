@@ -131,9 +131,9 @@ def decode_partial(plan: SelectPlan, data: bytes) -> PartialResult:
     """Decode a partial result. Raises CorruptData if the data is invalid or does not match the plan."""
     states, tables = compact_format.decode_parts(data) if data.startswith(compact_format.MAGIC) else decode_parts(data)
     if len(tables) != max(len(plan.calls), 1):
-        raise CorruptData("a partial query result does not belong to the plan it was asked for")
+        raise CorruptData("a partial query result does not match the requested plan")
     if states is not None and not state_names(plan.calls) <= set(states.columns):
-        raise CorruptData("a partial query result lacks states that its plan needs")
+        raise CorruptData("a partial query result is missing aggregate states that its plan requires")
     return PartialResult(states, tuple(tables))
 
 
