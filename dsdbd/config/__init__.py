@@ -1,13 +1,13 @@
-"""The daemon's configuration: one table of settings, loaded from file, environment and flags into frozen objects.
+"""The daemon's configuration: one table of settings, loaded from files, environment and flags into frozen objects.
 
-``schema`` is the table: one class per section, one annotated attribute per setting with its default, bounds and help.
-Parser, environment names, `dsdbd config`, docs/reference/config.md and etc/dsdb.conf.example all come from it.
-``toml_file`` reads the file, ``sources`` environment and flags, each with its own checks; ``cluster_file`` the file for
-all machines. ``load`` merges them, applies the ``rules`` between settings and reports all mistakes in one error.
-``ineffective`` finds the settings that another setting disables. ``reload`` says what a running daemon takes over.
+``schema`` defines the table, with one class per section and one annotated attribute per setting. The parser, the
+environment variable names, `dsdbd config`, docs/reference/config.md and etc/dsdb.conf.example are all derived from it.
+``toml_file`` reads dsdb.conf, ``sources`` reads the environment and flags, and ``cluster_file`` reads the cluster file.
+``load`` merges these sources, checks the cross-setting ``rules`` and reports all errors together. ``ineffective`` finds
+the settings that another setting disables. ``reload`` determines which changes a running daemon can apply.
 
-To add a setting, add its line to ``schema/sections.py`` and run ``python -m dsdbd.config.docs --write``. A setting that
-loses its effect moves to ``schema/removed.py``, so that old files still load.
+To add a setting, add it to ``schema/sections.py`` and run ``python -m dsdbd.config.docs --write``. Move an obsolete
+setting to ``schema/removed.py``, so that old files still load.
 """
 
 from dsdbd.config.advertised_host import AdvertisedHost, advertised_address, advertised_host

@@ -1,7 +1,6 @@
-"""Chooses the host name under which other nodes reach this node. Pure.
+"""Chooses the host name that this node advertises to its peers. Pure.
 
-A node that receives "localhost" as the name of another one connects to itself, so the default name is never used
-without a warning.
+A peer that is given "localhost" as this node's name would connect to itself, so that fallback always causes a warning.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ LOCALHOST = "localhost"
 
 
 class AdvertisedHost(msgspec.Struct, frozen=True):
-    """The host, the setting it came from, and a sentence for the log if other machines cannot use it."""
+    """The advertised host, the setting that it came from, and a warning if other hosts cannot use it."""
 
     host: str
     source: str
@@ -25,10 +24,11 @@ class AdvertisedHost(msgspec.Struct, frozen=True):
 
 
 def advertised_host(config: Config, bind_address: str, os_hostname: str, resolves_non_loopback: bool) -> AdvertisedHost:
-    """The host to advertise for ``bind_address``; IPv6 without brackets.
+    """Return the host to advertise for ``bind_address``. An IPv6 address has no brackets.
 
-    In order: a host in ``bind_address`` itself, ``-hostname`` or the top level hostname, ``[meta] hostname`` unless it
-    is localhost, the operating system's host name if it resolves to an address that is not loopback, localhost.
+    The first available value is used: the host in ``bind_address``; ``-hostname`` or the top-level hostname; ``[meta]
+    hostname`` unless it is localhost; the operating system's host name if it resolves to a non-loopback address;
+    localhost.
     """
     if bound := bound_host(bind_address):
         return AdvertisedHost(bound, "bind-address")
@@ -48,7 +48,7 @@ def advertised_host(config: Config, bind_address: str, os_hostname: str, resolve
 
 
 def advertised_address(host: str, bind_address: str) -> str:
-    """``host`` with the port of ``bind_address``."""
+    """Return ``host`` combined with the port of ``bind_address``."""
     return join_address(host, split_address(bind_address)[1])
 
 

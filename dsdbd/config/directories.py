@@ -1,4 +1,4 @@
-"""The directories that a configuration names."""
+"""Lists the storage directories in a node's configuration."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 def directories_of(config: Config) -> dict[str, Path]:
-    """The directories of this node by their purpose: meta, data, wal, hh."""
+    """Return the directories that this node uses, keyed by purpose: meta, data, wal and hh."""
     found = {"meta": config.meta.dir}
     if config.data.enabled:
         found |= {"data": config.data.dir, "wal": config.data.wal_dir}

@@ -1,6 +1,6 @@
-"""Writes docs/reference/config.md and etc/dsdb.conf.example from the table: ``python -m dsdbd.config.docs --write``.
+"""Generates docs/reference/config.md and etc/dsdb.conf.example: ``python -m dsdbd.config.docs --write``.
 
-Without ``--write`` it names the files that are not up to date and ends with status 1.
+Without ``--write``, it lists the files that are out of date and exits with status 1 if there are any.
 """
 
 from __future__ import annotations
@@ -98,7 +98,7 @@ Listeners with the same address share it.
 
 
 def render_reference() -> str:
-    """The text of docs/reference/config.md."""
+    """Return the contents of docs/reference/config.md."""
     parts = [_INTRODUCTION]
     for section in SECTIONS.values():
         parts.append(_section(section))
@@ -108,7 +108,7 @@ def render_reference() -> str:
 
 
 def render_example() -> str:
-    """The text of etc/dsdb.conf.example: the defaults with the directories of the packages."""
+    """Return the contents of etc/dsdb.conf.example: the defaults, with the packages' directories."""
     return render_config(load_config(None, {}, base=PACKAGED_BASE))
 
 
@@ -147,7 +147,7 @@ def _bounds(setting: Setting) -> str:
 
 
 def main(arguments: list[str], root: Path) -> int:
-    """Write the two files below ``root``, or name those that are out of date; returns the exit status."""
+    """Write the generated files under ``root``, or list the outdated files. Return the exit status."""
     files = {
         root / "docs" / "reference" / "config.md": render_reference(),
         root / "etc" / "dsdb.conf.example": render_example(),

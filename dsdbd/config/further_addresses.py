@@ -1,4 +1,4 @@
-"""The optional addresses: the API's alias, that of ``[admin]``, and that for clients of PostgreSQL. Pure."""
+"""The optional listener addresses: the API alias, the ``[admin]`` address and the PostgreSQL address. Pure."""
 
 from __future__ import annotations
 
@@ -17,30 +17,30 @@ FURTHER_SETTINGS = (ALIAS, ADMIN, PGSQL)
 
 
 class FurtherAddress(msgspec.Struct, frozen=True):
-    """An address that is served if it can be had; the node works without it."""
+    """An optional listener address. If it cannot be bound, the node runs without it."""
 
     setting: str
     address: str
     has_own_host: bool
-    """Whether the setting names the host, instead of leaving it to ``[http] bind-address``."""
+    """True if the setting specifies a host, instead of inheriting the host of ``[http] bind-address``."""
 
 
 def further_addresses(config: Config) -> list[FurtherAddress]:
-    """Those of the API that are switched on; none without the API."""
+    """Return the enabled additional addresses of the HTTP API. The list is empty if the API is disabled."""
     http, admin = config.http, config.admin
     if not http.enabled:
         return []
     api_host = split_address(http.bind_address)[0]
     found = [_address(ALIAS, http.alias_bind_address, api_host)] if http.alias_bind_address else []
     if admin.enabled:
-        # The default must not carry passwords unencrypted over a network where the API does not.
+        # If the API uses TLS, the default must not expose passwords on the network without it.
         is_weaker = http.https_enabled and not admin.https_enabled
         found.append(_address(ADMIN, admin.bind_address, "localhost" if is_weaker else api_host))
     return found
 
 
 def pgsql_address(config: Config) -> FurtherAddress | None:
-    """The address for clients of PostgreSQL; None where it is switched off."""
+    """Return the address for PostgreSQL clients, or None if that listener is disabled."""
     if not (config.sql.enabled and config.sql.pgsql_bind_address):
         return None
     # An operator who disables the HTTP API does not expect the data to be readable over the network by default.
@@ -49,7 +49,7 @@ def pgsql_address(config: Config) -> FurtherAddress | None:
 
 
 def optional_addresses(config: Config) -> list[FurtherAddress]:
-    """All that are switched on."""
+    """Return all enabled optional addresses, for both HTTP and PostgreSQL."""
     pgsql = pgsql_address(config)
     return [*further_addresses(config), *([] if pgsql is None else [pgsql])]
 

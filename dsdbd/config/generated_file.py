@@ -9,7 +9,7 @@ import re
 
 HEADER = "# Configuration of the DSDB daemon."
 PACKAGE_MARK = "# package default: a cluster file overrides it unless you remove this comment"
-"""Follows the loopback address in the package's file, which would otherwise be taken for an operator's choice."""
+"""The comment after the loopback address in the package's file. It marks the line as not set by an operator."""
 
 _RELEASED_COMMENT = re.compile(r"^# Address of the API\. Packages begin with this machine only;.*\n#.*\n", re.MULTILINE)
 """The comment above ``[http] bind-address`` in the released files that predate ``PACKAGE_MARK``."""

@@ -42,7 +42,7 @@ class _Unused(NamedTuple):
     reason: str
     entry: int | None = None
     is_local: bool = False
-    """The reason concerns only this node, so it says nothing about a setting that the cluster file gives all nodes."""
+    """True if the reason applies only to this node. A shared setting from the cluster file is then not reported."""
 
 
 def ineffective_settings(config: Config, given: Mapping[KeyPath, GivenValue]) -> Iterator[ConfigWarning]:

@@ -1,20 +1,20 @@
-"""Finds the line numbers of keys in a TOML text for error messages; the TOML parser does not keep them. Pure."""
+"""Finds the line number of each TOML key for error messages, because the TOML parser discards them. Pure."""
 
 from __future__ import annotations
 
 import re
 
 KeyPath = tuple[str, int | None, str]
-"""Section, index in an array of tables (None elsewhere), key; a section's own line has the key ``""``."""
+"""A (section, index, key) tuple. The index is None outside arrays of tables; a section header has the key ``""``."""
 
 _HEADER = re.compile(r"""\s*(\[\[?)([^\[\]]++)\]""")
 _KEY = re.compile(r"""\s*(?:["']?([A-Za-z0-9_-]+)["']?\s*\.\s*)?["']?([A-Za-z0-9_-]+)["']?\s*=""")
 
 
 def locate_keys(text: str) -> dict[KeyPath, int]:
-    """First line (from 1) of each key and each section header.
+    """Return the 1-based number of the first line on which each key and section header appears.
 
-    Lines inside multi-line strings may be taken for keys; that can only misplace a message.
+    Lines inside multi-line strings may be misread as keys, which at worst puts a wrong line number in a message.
     """
     lines: dict[KeyPath, int] = {}
     section: str = ""

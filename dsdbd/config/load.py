@@ -1,4 +1,4 @@
-"""Loads the configuration: merges defaults, file, environment and flags, and reports all mistakes together."""
+"""Loads the configuration: merges defaults, files, environment and flags, and reports all errors together."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ from dsdbd.text.redaction import redact
 from dsdbd.text.typed_text import COMMENT_LINES, TextError, decode_text
 
 MAX_FILE_BYTES = 1 << 20
-"""A configuration is a few kilobytes; a larger file is not one."""
+"""The maximum size of a configuration file. Real configurations are only a few kilobytes."""
 PACKAGED_BASE = "/var/lib/dsdb"
 
 _NO_CLUSTER_FILE = "copy that of another machine, or write [machines.NAME] into it for each machine"
@@ -49,17 +49,17 @@ _BIND_ADDRESSES: tuple[KeyPath, KeyPath] = (("meta", None, "bind-address"), (TOP
 
 
 class Flags(msgspec.Struct, frozen=True):
-    """Settings of the command line; an empty text is a flag that was not given."""
+    """The settings given on the command line. An empty string means that the flag was not given."""
 
     join: str = ""
     hostname: str = ""
     invitation: str = ""
     cluster: str = ""
-    """The file for all machines; ``hostname`` is then the name that it has for this one."""
+    """The path of the cluster file. If it is set, ``hostname`` selects this host's entry in that file."""
 
     @property
     def settings(self) -> dict[str, str]:
-        """Those that are settings of the same name."""
+        """The flags that override the top-level settings of the same name."""
         return {"join": self.join, "hostname": self.hostname, "invitation": self.invitation}
 
     def completed(self, others: Mapping[str, str]) -> Flags:
@@ -70,11 +70,12 @@ class Flags(msgspec.Struct, frozen=True):
 def load_config(
     path: Path | None, environ: Mapping[str, str], overrides: Flags | None = None, *, base: str | None = None
 ) -> Config:
-    """The configuration of ``path`` (or of the environment's path), ``environ`` and ``overrides``.
+    """Load the configuration from the file at ``path``, from ``environ`` and from ``overrides``.
 
-    ``base``: parent of the default directories, for the configuration of the packages, whose other defaults count then,
-    too. Without it the directories are below ``~/.dsdb``.
-    Reads the file and nothing else. Raises ConfigError whose message has one line per problem.
+    If ``path`` is None, the path is taken from the environment. ``base`` is the parent of the default directories;
+    passing it also selects the packages' other defaults. Without it, the directories are under ``~/.dsdb``.
+
+    Raises ConfigError, whose message has one line per problem.
     """
     overrides = overrides or Flags()
     path = config_path(path, environ)
@@ -98,12 +99,12 @@ def load_config(
 
 
 def cluster_file_digest(path: Path) -> str:
-    """``ClusterFile.digest`` of the file as it is now. Raises ConfigError."""
+    """Read the cluster file and return its current ``ClusterFile.digest``. Raises ConfigError."""
     return _read_cluster_file(path).digest
 
 
 def cluster_file_secret(path: Path) -> str:
-    """Return ``ClusterFile.secret`` of the file as it is now. Raises ConfigError."""
+    """Read the cluster file and return its current ``ClusterFile.secret``. Raises ConfigError."""
     return _read_cluster_file(path).secret
 
 
@@ -115,7 +116,7 @@ def _read_cluster_file(path: Path) -> MachinesFile:
 
 
 def _read_text(path: Path, advice: str = "") -> str:
-    """The text of a file; ``advice``: what to do where there is none. Raises ConfigError."""
+    """Return the contents of a file. Raises ConfigError, which includes ``advice`` if the file does not exist."""
     try:
         with path.open("rb") as file:
             content = file.read(MAX_FILE_BYTES + 1)
@@ -143,7 +144,7 @@ def _access_advice(path: Path) -> str:
 
 
 class _Builder:
-    """Merges the sources, fills in defaults, applies the rules."""
+    """Builds a ``Config`` by merging the sources, filling in defaults and checking the cross-setting rules."""
 
     def __init__(self, sources: Sequence[Source], environ: Mapping[str, str], base: str | None) -> None:
         self._given: dict[KeyPath, GivenValue] = {}
@@ -185,10 +186,11 @@ class _Builder:
         return replace(config, warnings=(*self._warnings, *ineffective_settings(config, self._given)))
 
     def _share_bind_address(self) -> None:
-        """The bind-address of the top level and the one of [meta] are one setting; the later source gives it.
+        """Resolve the top-level and [meta] bind-address, which are the same setting, to one value.
 
-        In the same source the one that is not the default counts, because a printed configuration holds both lines
-        and people change one of them; if both differ from it, the one of [meta].
+        The source with higher precedence wins. Within one source the non-default value wins, because a generated
+        configuration contains both lines and users edit only one of them. If both differ from the default, the [meta]
+        value wins.
         """
         meta, top = (self._given.get(key_path) for key_path in _BIND_ADDRESSES)
         if meta is None or top is None:
@@ -214,7 +216,7 @@ class _Builder:
             setting.attribute: self._value((section.name, index, key), setting)
             for key, setting in section.settings.items()
         }
-        # A disabled service needs no directory; an enabled one must not fall back to another directory silently.
+        # A disabled service needs no directory. An enabled service must not silently fall back to the default.
         needs_directories = section.name == "meta" or bool(values.get("enabled"))
         for key, setting in section.settings.items():
             if setting.kind is Kind.PATH and not setting.optional and values[setting.attribute] is None:
@@ -231,7 +233,7 @@ class _Builder:
         return self._whole_path(key_path, given.value) if isinstance(given.value, Path) else given.value
 
     def _whole_path(self, key_path: KeyPath, path: Path) -> Path:
-        """``path`` with the home directory for "~", and the values of variables for their names."""
+        """Return ``path`` with "~" and environment variables expanded."""
         text = str(path)
         for found in _PLACEHOLDER.finditer(text):
             name = found[1] or found[2] or ("HOME" if found[0] == "~" else "")
@@ -261,7 +263,7 @@ class _Builder:
 
     def _apply_rules(self, config: Config) -> None:
         for broken in rules.broken_rules(config):
-            # An invalid value was replaced by its default, so the rule would judge a value that nobody gave.
+            # An invalid value was replaced with its default, so skip the rules that would check that default.
             if not self._failed.intersection(broken.key_paths) and not self._without_base:
                 given = [key_path for key_path in broken.key_paths if key_path in self._given]
                 self._report(given[0] if given else broken.key_paths[0], broken.sentence, shown=broken.key_paths[0])

@@ -1,4 +1,4 @@
-"""Warns of files with secrets that every user of this machine can read, with the command that changes their mode."""
+"""Warns about world-readable files that contain secrets, and suggests the command that fixes their permissions."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def readable_secret_warnings(config: Config) -> Iterator[str]:
-    """A warning for each file with a secret of this configuration that other users can read."""
+    """Yield a warning for each world-readable file that contains a secret used by this configuration."""
     http, meta, admin = config.http, config.meta, config.admin
     files: dict[Path, str] = {}
     if http.https_enabled and http.https_certificate is not None:
@@ -39,7 +39,7 @@ def readable_secret_warnings(config: Config) -> Iterator[str]:
 
 
 def _exposure(path: Path, secret: str) -> str:
-    """A warning with the command to run, where other users can read ``path``, which holds ``secret``; else empty."""
+    """Return a warning if ``path``, which holds ``secret``, is world-readable, otherwise an empty string."""
     try:
         mode = path.stat().st_mode
     except OSError:
@@ -50,7 +50,7 @@ def _exposure(path: Path, secret: str) -> str:
 
 
 def hiding_command(path: Path) -> str:
-    """The command after which others cannot read a file any more, but the user who runs this process still can."""
+    """Return a shell command that hides a file from other users but keeps it readable for the current user."""
     found, named = path.stat(), shlex.quote(str(path))
     groups = {os.getegid(), *os.getgroups()}
     by_group = found.st_gid in groups and found.st_mode & stat.S_IRGRP

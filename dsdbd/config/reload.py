@@ -1,7 +1,7 @@
-"""What a running daemon takes over of a configuration that was read again. Pure.
+"""Determines which changes in a reloaded configuration a running daemon can apply. Pure.
 
-``LocalNode.config`` is the one place with the settings in force. Those marked ``RELOADED`` are read from there each
-time they are used, so that replacing it is enough; all others keep the value of the start.
+``LocalNode.config`` holds the effective settings. Settings marked ``RELOADED`` are read from it on every use, so
+replacing the object applies them. All other settings keep their startup values.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class Reload(NamedTuple):
-    """``config`` is in force from now on. The others are the changed settings with their new values, but no secrets."""
+    """The result of a reload: the new effective ``config`` and the changed settings, with secrets redacted."""
 
     config: Config
     taken: tuple[str, ...]
@@ -27,7 +27,7 @@ class Reload(NamedTuple):
 
 
 def take_over(running: Config, read: Config) -> Reload:
-    """The running configuration with the changes of the one that was read, as far as no restart is needed."""
+    """Apply the reloadable changes in ``read`` to ``running``, and list the changes that require a restart."""
     taken: list[str] = []
     need_restart: list[str] = []
     changes: dict[str, Any] = {}

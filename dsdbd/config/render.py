@@ -1,4 +1,4 @@
-"""Prints a configuration as a TOML file, each setting below its help. Reading the file gives an equal configuration."""
+"""Renders a configuration as a commented TOML file. Loading that file yields an equal configuration."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ _HEADER = f"""\
 
 
 def render_config(config: Config, *, secrets: bool = True) -> str:
-    """The text of a file that gives exactly ``config``; without ``secrets`` they are replaced, to show it to others."""
+    """Render ``config`` as a TOML file. If ``secrets`` is False, secrets are redacted so that it can be shared."""
     empty = [section for section in SECTIONS.values() if section.is_array and not getattr(config, section.attribute)]
     parts = [_HEADER, _table(SECTIONS[TOP], config, config, secrets)]
-    # An array without entries has no header to stand under, and must come before the first section.
+    # An empty array of tables has no header, so it must be written as a key before the first section.
     parts += [f"{section.name} = []\n" for section in empty]
     for section in SECTIONS.values():
         if section.is_array:
@@ -40,7 +40,7 @@ def render_config(config: Config, *, secrets: bool = True) -> str:
 
 
 class ShownSetting(msgspec.Struct, frozen=True):
-    """A setting and its value for people, without secrets. ``origin``: where it was given; empty for the default."""
+    """A setting formatted for display, without secrets. ``origin`` is where it was set, or empty for a default."""
 
     section: str
     name: str
@@ -52,7 +52,7 @@ class ShownSetting(msgspec.Struct, frozen=True):
 
 
 def shown_settings(config: Config) -> Iterator[ShownSetting]:
-    """Every setting in force; the entries of arrays have their number in the section: ``udp.0``."""
+    """Yield every effective setting. An array entry has its index in the section name, as in ``udp.0``."""
     for section in SECTIONS.values():
         for index, entry in section.entries(config):
             title = section.name if index is None else f"{section.name}.{index}"
@@ -64,7 +64,7 @@ def shown_settings(config: Config) -> Iterator[ShownSetting]:
 
 
 def changed_settings(config: Config) -> str:
-    """A line for each setting that was given another value than its default, with its origin; without secrets."""
+    """Return one line for each setting that differs from its default, with its origin. Secrets are redacted."""
     lines = []
     for section in SECTIONS.values():
         for index, entry in section.entries(config):
@@ -91,14 +91,14 @@ def _table(section: Section, values: Any, config: Config, secrets: bool) -> str:
 
 
 def shown(setting: Setting, value: Value) -> str:
-    """A value as TOML, without secrets. A path to a file with one is none."""
+    """Format a value as TOML, with secrets redacted. The path of a secret file is not itself a secret."""
     if value and SECRET_KEY.search(setting.key) and setting.kind in (Kind.STRING, Kind.LIST):
         return f'"{REDACTED}"'
     return redact(settings.value_to_toml(setting, value))
 
 
 def help_line(setting: Setting) -> str:
-    """The help of a setting with its unit and its choices."""
+    """Return a setting's help text, followed by its unit or its allowed values."""
     text = setting.help
     if setting.kind is Kind.SIZE:
         text += f" In {setting.unit}."

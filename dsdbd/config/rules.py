@@ -1,4 +1,4 @@
-"""Rules between settings, such as time-outs that must not exceed each other. Pure."""
+"""Rules that involve several settings, such as one timeout that must not exceed another timeout. Pure."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from dsdbd.text.typed_text import first_invisible
 
 
 class BrokenRule(msgspec.Struct, frozen=True):
-    """A rule that the configuration breaks: the settings concerned, the main one first, and the sentence."""
+    """A violated rule: the settings involved, with the main setting first, and the error message."""
 
     key_paths: tuple[KeyPath, ...]
     sentence: str
 
 
 def broken_rules(config: Config) -> Iterator[BrokenRule]:
-    """Every rule ``config`` breaks."""
+    """Yield every rule that ``config`` violates."""
     yield from _timings(config)
     yield from _tls(config)
     yield from _sizes(config)
@@ -121,7 +121,8 @@ def _directories(config: Config) -> Iterator[BrokenRule]:
                     (key_path, other),
                     f"the same directory as [{other[0]}] {other[2]}; give each a directory of its own",
                 )
-    # Each directory inside these three counts as a database or a node; the metadata's directory may hold others.
+    # Subdirectories of the data, WAL and hint directories are read as databases or nodes. The meta directory may
+    # contain other directories.
     for key_path, path in used:
         for other, other_path in stored:
             if other_path in path.parents:

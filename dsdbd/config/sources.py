@@ -1,6 +1,6 @@
-"""Settings of one source in a flat form, and the readers of environment variables and flags. Pure.
+"""A flat representation of the settings from one source, and readers for environment variables and flags. Pure.
 
-Each source checks its values itself, so a mistake in the file is reported although a variable overrides it.
+Each source validates its own values, so an error in the file is reported even if a variable overrides that setting.
 """
 
 from __future__ import annotations
@@ -31,15 +31,15 @@ from dsdbd.text.typed_text import visible
 RANK_CLUSTER_FILE, RANK_FILE, RANK_FLAGS = -1, 0, 3
 _MAX_SHOWN_CHARACTERS = 80
 SECRET_KEY = re.compile(r"secret|pass|pwd|token|credential|(?:^|[-_])(?:pw|key|pin)(?:$|[-_])", re.IGNORECASE)
-"""Keys whose value no message shows, also those of other programs."""
+"""Matches the keys whose values must never appear in messages, including keys meant for other programs."""
 
 OTHER_VARIABLES = frozenset({"CONFIG_PATH", "LOG_FORMAT", "OPTS", "USERNAME", "PASSWORD", "DEFAULTS", "URL"})
-"""Variables with the prefixes of settings that the daemon reads elsewhere, or the shell, or the Python client."""
+"""Variables that have a settings prefix but are read elsewhere: by the daemon, the CLI or the Python client."""
 _ONLY_WITH_OWN_PREFIX = frozenset({"LOG_FORMAT", "OPTS", "DEFAULTS"})
 
 
 class GivenValue(msgspec.Struct, frozen=True):
-    """A checked value and its origin, such as a file with its line."""
+    """A validated value and its origin, such as a file name and line number."""
 
     value: Value
     origin: str
@@ -56,7 +56,7 @@ class Problem(msgspec.Struct, frozen=True):
 
 
 class Source(msgspec.Struct):
-    """The settings of one source, with the problems and warnings found there."""
+    """The settings from one source, with the errors and warnings found in that source."""
 
     given: dict[KeyPath, GivenValue] = msgspec.field(default_factory=dict)
     entries: dict[str, int] = msgspec.field(default_factory=dict)
@@ -66,7 +66,7 @@ class Source(msgspec.Struct):
     warnings: list[ConfigWarning] = msgspec.field(default_factory=list)
 
     def put(self, key_path: KeyPath, setting: Setting, raw: object, *, origin: str, line: int, rank: int) -> None:
-        """Check ``raw`` and store its value, or the problem."""
+        """Validate ``raw`` and store its value, or record the error."""
         try:
             value = settings.parse_value(setting, raw)
         except ValueError as error:
@@ -74,12 +74,12 @@ class Source(msgspec.Struct):
             shown = shown_setting(key_name(key_path), key_path[2], raw)
             self.problems.append(Problem(rank, line, f"{origin}: {shown}: {error}"))
             return
-        # An empty text without a meaning of its own is "not set"; an empty directory is judged by the rules.
+        # An empty string normally means "unset". An empty directory is kept, so that it can be reported later.
         if value is not None or setting.kind is Kind.PATH:
             self.given[key_path] = GivenValue(value, origin, rank, line)
 
     def ignore(self, name: str, origin: str, reason: str) -> None:
-        """Warn of a setting that has no effect."""
+        """Record a warning about a setting that has no effect."""
         self.warnings.append(no_effect(name, origin, reason))
 
 
@@ -89,45 +89,46 @@ def no_effect(name: str, origin: str, reason: str) -> ConfigWarning:
 
 
 def key_name(key_path: KeyPath) -> str:
-    """Name of a setting in messages: ``[meta] dir``, ``[[udp]] 1 database``, ``join``."""
+    """Return a setting's name for messages: ``[meta] dir``, ``[[udp]] entry 1 database`` or ``join``."""
     section, index, key = key_path
     number = "" if index is None else f" entry {index + 1}"
     return f"{SECTIONS[section].title}{number} {key}".strip()
 
 
 def origin_name(key_path: KeyPath) -> str:
-    """Name of a setting in ``Config.origins``: ``meta.dir``, ``udp.0.database``, ``join``."""
+    """Return a setting's key in ``Config.origins``: ``meta.dir``, ``udp.0.database`` or ``join``."""
     section, index, key = key_path
     return ".".join(part for part in (section, "" if index is None else str(index), key) if part)
 
 
 def shown_setting(name: str, key: str, raw: object) -> str:
-    """A setting in a message, with its value unless that may be a secret: messages go into logs and into forums."""
+    """Format a setting for a message, omitting a value that may be a secret: messages end up in logs and forums."""
     return name if SECRET_KEY.search(key) else f"{name} = {show(raw)}"
 
 
 def show(raw: object) -> str:
-    """A given value in a message, cut to a readable length, without the password of a URL."""
+    """Format a raw value for a message, truncated and with any URL password redacted."""
     text = visible(redact(json.dumps(raw, ensure_ascii=False, default=str)))
     return text if len(text) <= _MAX_SHOWN_CHARACTERS else text[: _MAX_SHOWN_CHARACTERS - 1] + "…"
 
 
 def nearest(word: str, known: Iterable[str]) -> str:
-    """The known word closest to a misspelt one; empty where none is close."""
+    """Return the known word that is closest to a misspelt word, or an empty string if none is close."""
     folded = {name.lower().replace("_", "-"): name for name in known if name}
     close = difflib.get_close_matches(word.lower().replace("_", "-"), folded, 1, 0.6)
     return folded[close[0]] if close else ""
 
 
 def read_environment(environ: Mapping[str, str], entries: Mapping[str, int]) -> Source:
-    """The settings in variables ``INFLUXDB_*`` and ``DSDB_*``; the latter win. An empty variable counts as not set.
+    """Read the settings from the ``INFLUXDB_*`` and ``DSDB_*`` variables. ``DSDB_*`` takes precedence.
 
-    ``entries``: number of entries of each array of tables. Variables change entries and cannot add one.
+    An empty variable is treated as unset. ``entries`` is the number of entries in each array of tables; variables can
+    change existing entries but cannot add any.
     """
     source = Source()
     known = _environment_names(entries)
     for rank, prefix in enumerate(table.ENVIRONMENT_PREFIXES, RANK_FILE + 1):
-        # The name with the number of an entry counts more than the one without.
+        # A variable with an entry index takes precedence over the variable without an index.
         for name in sorted(environ, key=lambda name: (re.search(r"_\d+_", name) is not None, name)):
             upper, text = name.upper().replace("-", "_"), environ[name]
             suffix = upper.removeprefix(prefix)
@@ -152,7 +153,7 @@ def read_environment(environ: Mapping[str, str], entries: Mapping[str, int]) -> 
 
 
 def _environment_names(entries: Mapping[str, int]) -> dict[str, list[tuple[KeyPath, Setting]]]:
-    """The settings that each name sets, the prefix left out; without a number it sets all entries of an array."""
+    """Map each variable suffix to the settings that it sets. A suffix without an index sets all array entries."""
     names: dict[str, list[tuple[KeyPath, Setting]]] = {}
     for section in SECTIONS.values():
         indexes: Iterable[int | None] = range(entries.get(section.name, 0)) if section.is_array else (None,)
@@ -182,7 +183,7 @@ _KEYS_WITHOUT_EFFECT = {
 
 
 def _unknown_variable(name: str, prefix: str, suffix: str, known: Collection[str]) -> ConfigWarning:
-    # The section is easily left out.
+    # Users often omit the section from the name.
     close = (
         suffix
         if suffix in known
@@ -194,7 +195,7 @@ def _unknown_variable(name: str, prefix: str, suffix: str, known: Collection[str
 
 
 def read_flags(flags: Mapping[str, str]) -> Source:
-    """The top level settings that are given as flags, by name; an empty flag counts as not given."""
+    """Read the top-level settings that were given as flags. An empty flag is ignored."""
     source = Source()
     for key, text in flags.items():
         if text:

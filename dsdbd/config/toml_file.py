@@ -1,4 +1,4 @@
-"""Reads the settings of a configuration file, and explains unknown keys and errors of TOML. Pure."""
+"""Reads the settings in a configuration file, and explains unknown keys and TOML syntax errors. Pure."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from dsdbd.config.sources import RANK_FILE, SECRET_KEY, Problem, Source, key_nam
 from dsdbd.text.typed_toml import meant_toml
 
 MAX_ARRAY_ENTRIES = 100
-"""Listeners of one protocol; each needs a port, so a longer list is a mistake."""
+"""The maximum number of listeners per protocol. Each needs its own port, so a longer list must be an error."""
 
 
 def read_toml(text: str, name: str) -> Source:
-    """The settings in the text of a configuration file, which messages call ``name``."""
+    """Parse the text of a configuration file. ``name`` is the file name to use in error messages."""
     source, text = Source(), meant_toml(text)
     document = parse_toml(text, name, source, RANK_FILE)
     if document is not None:
@@ -40,7 +40,7 @@ def _without_released_defaults(document: dict[str, Any], text: str) -> dict[str,
 
 
 def parse_toml(text: str, name: str, source: Source, rank: int) -> dict[str, Any] | None:
-    """What a file says, or None and a problem in ``source``."""
+    """Parse TOML. On a syntax error, add a problem to ``source`` and return None."""
     try:
         return tomli.loads(text)
     except tomli.TOMLDecodeError as error:
@@ -56,7 +56,7 @@ def parse_toml(text: str, name: str, source: Source, rank: int) -> dict[str, Any
 def read_settings(
     source: Source, name: str, lines: Mapping[KeyPath, int], document: Mapping[str, object], rank: int
 ) -> None:
-    """Add the settings of a document to ``source``; ``lines`` are those of its keys as they are written."""
+    """Add a document's settings to ``source``. ``lines`` maps each key, as written, to its line number."""
     known: dict[KeyPath, int] = {}
     for (written, index, key), line in lines.items():
         section = _section_name(written)
@@ -69,12 +69,12 @@ _FOLDED_SECTIONS = {name.replace("_", "-"): name for name in SECTIONS if name} |
 
 
 def _section_name(written: str) -> str:
-    """Name of a section here, whatever its letters, its hyphens and its name in InfluxDB are."""
+    """Return a section's canonical name, ignoring case and hyphenation and translating InfluxDB's names."""
     return _FOLDED_SECTIONS.get(written.lower().replace("_", "-"), written.lower())
 
 
 def _syntax(error: tomli.TOMLDecodeError) -> str:
-    """A TOML error in plain words, with its column and the correction."""
+    """Return a readable message for a TOML syntax error, with the column and a suggested fix."""
     message = error.msg[:1].lower() + error.msg[1:]
     where = f"(column {error.colno})"
     if twice := re.match(r"cannot declare (\(.*\)) twice", message):
@@ -122,7 +122,7 @@ class _FileReader:
                 self._unknown_section(name, is_array=isinstance(document.get(name), list))
 
     def _read_section(self, section: Section, entries: list[Any]) -> None:
-        """Read the tables of a section, whether its header has one bracket or two."""
+        """Read the tables of a section, accepting single or double brackets in its header."""
         key_path: KeyPath = (section.name, 0 if section.is_array else None, "")
         if section.is_array and None in entries:
             self._problem(key_path, f"{section.name}: not a list of tables; write {section.title} above its keys")
@@ -174,7 +174,7 @@ class _FileReader:
 
     def _line(self, key_path: KeyPath) -> int:
         section, index, key = key_path
-        # A header may have one bracket or two.
+        # A header may have single or double brackets.
         other = 0 if index is None else None
         places = [(section, number, word) for word in (key, "") for number in (index, other)]
         candidates: list[KeyPath] = [(f"{section}.{key}", None, ""), *places, (TOP, None, section)]
@@ -193,14 +193,14 @@ def _unknown_key(section: Section, key_path: KeyPath, raw: object) -> str:
     where = section.title or "top level"
     known = [*section.known, "port"] if section.name == "admin" else section.known
     close = nearest(key, known) or nearest(key, (name for other in SECTIONS.values() for name in other.known))
-    # A text under an unknown key may be a secret.
+    # The string value of an unknown key may be a secret.
     hidden = SECRET_KEY.search(close) or (not close and isinstance(raw, str))
     shown = f"{where} {key}" if hidden else shown_setting(f"{where} {key}", key, raw)
     return f"{shown}: unknown key; {_meant_key(section, key, known)}"
 
 
 def _meant_key(section: Section, key: str, known: Iterable[str]) -> str:
-    """The correction of an unknown key: another spelling, or another section."""
+    """Suggest a fix for an unknown key: a different spelling or a different section."""
     if section.name == "hinted-handoff" and key == "retry-max":
         return "did you mean retry-max-interval?"
     if key in SECTIONS[TOP].known:

@@ -1,6 +1,6 @@
-"""Parses and prints durations, sizes and addresses as a user writes them. Pure.
+"""Parses and formats the durations, sizes and addresses used in the configuration. Pure.
 
-Every ValueError here reads "reason; what to write instead", so that a caller can put file, section and key before it.
+Every ValueError message has the form "reason; suggested fix", so that the caller can prefix the file, section and key.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ from dsdbd.text.redaction import redact
 
 NANOSECONDS = 1_000_000_000
 MAX_DURATION_NS = 292 * 365 * 86_400 * NANOSECONDS
-"""Longest duration, 292 years of 365 days: the limit of Go's durations, so that Go programs can read ours."""
+"""The maximum duration, 292 years of 365 days. This is Go's limit, so Go programs can parse DSDB's durations."""
 MAX_SIZE_BYTES = (1 << 63) - 1
 MAX_JOIN_ADDRESSES = 100
-"""Entries of a join list; one reachable member is enough, so more than this is a mistake."""
+"""The maximum length of a join list. One reachable member is enough, so a longer list must be an error."""
 DEFAULT_JOIN_PORT = 8091
 _UNITS_NS = {
     "ns": 1,
@@ -54,7 +54,7 @@ _BAD_SIZE = 'not a size; write bytes as a whole number, or a string with k, m or
 
 
 def parse_duration(text: str) -> float:
-    """Seconds of a Go duration string, also with days, weeks, blanks and whole words. Raises ValueError."""
+    """Parse a Go duration into seconds, also accepting days, weeks, spaces and unit names. Raises ValueError."""
     total = Fraction(0)
     position = 0
     if text in ("0", "+0", "-0"):
@@ -74,12 +74,12 @@ def parse_duration(text: str) -> float:
         raise ValueError(_BAD_DURATION)
     if total > MAX_DURATION_NS:
         raise ValueError("too long a duration; the longest is 292 years")
-    # Whole nanoseconds first, as in Go: formatting then gives back the same float.
+    # Truncate to whole nanoseconds, as Go does, so that the value survives formatting and parsing.
     return int(total) / NANOSECONDS
 
 
 def format_duration(seconds: float) -> str:
-    """The Go form of a duration: ``1m0s``, ``500ms``, ``168h0m0s``."""
+    """Format a duration as Go does: ``1m0s``, ``500ms``, ``168h0m0s``."""
     total = round(Fraction(seconds) * NANOSECONDS)
     if total == 0:
         return "0s"
@@ -103,7 +103,7 @@ def _decimal(value: int, unit: int) -> str:
 
 
 def parse_size(value: int | str) -> int:
-    """Bytes of an integer or of a string with k, m, g or t (powers of 1024), also "1.5 GB". Raises ValueError."""
+    """Parse a size in bytes, with an optional k, m, g or t suffix (powers of 1024). Raises ValueError."""
     if isinstance(value, str):
         match = _SIZE.fullmatch(value)
         if match is None:
@@ -120,13 +120,13 @@ def parse_size(value: int | str) -> int:
 
 
 def parse_host(text: str) -> str:
-    """A host name or IP address; empty where there is none. Raises ValueError."""
+    """Parse a host name or IP address, which may be empty. Raises ValueError."""
     host = _SCHEME.sub(r"\1", text)
     return check_host(host) if host else ""
 
 
 def check_host(host: str) -> str:
-    """``host`` without brackets if it is a name or an IP address. Raises ValueError."""
+    """Return ``host`` without brackets. Raises ValueError unless it is a valid host name or IP address."""
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
         if ":" not in host:
@@ -149,7 +149,7 @@ def check_host(host: str) -> str:
 
 
 def split_address(address: str) -> tuple[str, int]:
-    """Host (``""`` for every interface, IPv6 without brackets) and port of ``host:port``. Raises ValueError."""
+    """Split ``host:port``. The host is empty for all interfaces, and has no IPv6 brackets. Raises ValueError."""
     if "://" in address:
         raise ValueError('an address has no scheme; write "host:port"')
     host, colon, port_text = address.rpartition(":")
@@ -165,7 +165,7 @@ def split_address(address: str) -> tuple[str, int]:
 
 
 def join_address(host: str, port: int) -> str:
-    """``host:port`` with brackets around an IPv6 address."""
+    """Return ``host:port``, with brackets around an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
@@ -174,7 +174,7 @@ def _without_spaces_around_colons(text: str) -> str:
 
 
 def parse_address(text: str) -> str:
-    """A bind address ``host:port``, ``:port``, ``port`` or ``[::1]:port`` in one spelling. Raises ValueError."""
+    """Normalize a bind address given as ``host:port``, ``:port``, ``port`` or ``[::1]:port``. Raises ValueError."""
     address = _without_spaces_around_colons(_SCHEME.sub(r"\1", text.strip()))
     if address.isascii() and address.isdigit():
         address = f":{address}"
@@ -182,9 +182,9 @@ def parse_address(text: str) -> str:
 
 
 def parse_join(text: str) -> tuple[str, ...]:
-    """Addresses of a join list, in order, each once; a missing port is 8091. Raises ValueError.
+    """Parse a join list into unique addresses, in order. The default port is 8091. Raises ValueError.
 
-    Between them stand commas, semicolons or blanks.
+    Addresses may be separated by commas, semicolons or whitespace.
     """
     if any(_IPV6_IN_BRACKETS.fullmatch(part) is None for part in re.findall(r"\[[^]]*\]?|\]", text)):
         raise ValueError(

@@ -1,5 +1,6 @@
-"""The file that all machines of a cluster start with: who they are, and the settings that hold for every one of them.
+"""The cluster file, which lists all hosts of a cluster and the settings that they share.
 
-``document`` reads TOML or JSON, ``machine`` one machine of it, ``reader`` the whole, ``own_machine`` finds the one that
-this is. What comes of it are settings like those of any other source, below dsdb.conf, environment and flags.
+``document`` parses TOML or JSON, ``machine`` reads one host entry, ``reader`` reads the whole file, and ``own_machine``
+finds the entry of the local host. The result is a source of settings with lower precedence than dsdb.conf, the
+environment and flags.
 """

@@ -1,4 +1,4 @@
-"""Reads TOML or JSON as people save it, with the line of each key. Pure."""
+"""Leniently parses a cluster file as TOML or JSON, and records the line number of each key. Pure."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _JSON_PART = re.compile(rf"(?P<key>(?>{_QUOTED}))\s*:|{_QUOTED}|(?P<begin>\{{)|(
 
 
 class Document(msgspec.Struct, frozen=True):
-    """What a file says, and the line (from 1) of each key by the names of the tables around it."""
+    """A parsed file, and the 1-based line number of each key, indexed by the key's path."""
 
     content: Mapping[str, Any]
     lines: Mapping[KeyPath, int]
@@ -30,7 +30,7 @@ class Document(msgspec.Struct, frozen=True):
 
 
 def read_document(text: str, name: str, source: Source) -> Document | None:
-    """The content of a file, which messages call ``name``; None where a problem of ``source`` says why not."""
+    """Parse a file. On a syntax error, add a problem to ``source`` and return None. ``name`` is used in messages."""
     if not text.lstrip().startswith("{"):
         text = meant_toml(text)
         content = parse_toml(text, name, source, RANK_CLUSTER_FILE)
@@ -51,12 +51,12 @@ def read_document(text: str, name: str, source: Source) -> Document | None:
 
 
 def _without_comment(found: re.Match[str]) -> str:
-    """A text in quotes as it is, and of a comment its lines, so that others keep their number."""
+    """Keep a quoted string unchanged, and reduce a comment to its newlines so that line numbers are preserved."""
     return found[1] or "\n" * found[0].count("\n")
 
 
 def _table(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """An object of JSON. Raises ValueError for a key that stands there twice, as TOML does."""
+    """Build a JSON object. Raises ValueError for a duplicate key, as TOML does."""
     table = dict(pairs)
     if len(table) < len(pairs):
         keys = [key for key, _ in pairs]

@@ -1,4 +1,4 @@
-"""One machine of a cluster file, and the settings that follow for it. Pure."""
+"""A host entry in a cluster file, and the settings that are derived from it. Pure."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from dsdbd.config.values import check_host, join_address
 META, DATA = "meta", "data"
 ZONE: KeyPath = ("cluster", None, "zone")
 _OTHER_ROLES = ("master", "backend", "index", "compute")
-"""How Trueno's cluster.json says what a machine does."""
+"""The role keys that Trueno's cluster.json uses."""
 KEYS: Mapping[str, Setting] = {
     one.key: one
     for one in (
@@ -39,7 +39,7 @@ _ROLES = (
 
 
 class Machine(msgspec.Struct, frozen=True):
-    """A machine: where the others reach it, and what it does beside answering queries."""
+    """A host in the cluster file, with its address, ports, roles and zone."""
 
     name: str
     address: str
@@ -48,17 +48,17 @@ class Machine(msgspec.Struct, frozen=True):
     votes: bool
     stores: bool
     founds: bool
-    """It alone may found the cluster."""
+    """True if only this host may bootstrap the cluster."""
     zone: str
 
     @property
     def meta_address(self) -> str:
-        """Where other nodes ask to join."""
+        """The address that accepts join requests from other nodes."""
         return join_address(self.address, self.meta_port)
 
 
 def read_machine(name: str, table: Mapping[str, object]) -> tuple[Machine | None, list[tuple[str, str]]]:
-    """The machine that a table describes, or None; and its problems, each with its key."""
+    """Parse a host entry. Return the host, or None if the entry is invalid, and a list of (key, error) pairs."""
     values: dict[str, Value] = {}
     problems = []
     for written, raw in table.items():
@@ -115,14 +115,15 @@ def _roles(values: Mapping[str, Value]) -> Sequence[str]:
 
 
 def settings_of(machine: Machine, others: Sequence[Machine]) -> Iterator[tuple[KeyPath, Value]]:
-    """The settings that make a node of this machine; ``others`` are the other machines of the file.
+    """Yield the node settings for ``machine``. ``others`` are the other hosts in the cluster file.
 
-    It listens at every interface, because the name that others know it by may lead elsewhere on the machine itself.
+    Unless its address is loopback, the node listens on all interfaces, because its public name may resolve differently
+    on the host itself.
     """
     host = machine.address if _is_loopback(machine.address) else ""
     clients = join_address(host, machine.port)
     yield (TOP, None, "hostname"), machine.address
-    # A node without a vote holds no cluster that would have to be heard.
+    # Only voters can hold an existing cluster, so non-voters are omitted from the join list.
     yield (TOP, None, "join"), tuple(other.meta_address for other in others if other.votes)
     yield (TOP, None, "bind-address"), clients
     yield ("meta", None, "bind-address"), clients

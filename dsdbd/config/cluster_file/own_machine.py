@@ -1,4 +1,4 @@
-"""Finds the machine of a cluster file that this one is: by a given name, else by its own names and addresses."""
+"""Finds the local host's entry in a cluster file, by a given name or by the host's own names and addresses."""
 
 from __future__ import annotations
 
@@ -19,9 +19,10 @@ _HOSTNAME: KeyPath = (TOP, None, "hostname")
 
 
 def own_part(machines: MachinesFile, path: Path, sources: Sequence[Source]) -> tuple[Source, ClusterFile | None]:
-    """The settings that a cluster file has for this machine, and the rest that it says.
+    """Return the cluster file's settings for this host, and the file's other properties (None on error).
 
-    ``sources``: those that count more, dsdb.conf first. A hostname there is the name of this machine in the file.
+    ``sources`` are the sources with higher precedence, dsdb.conf first. A hostname in one of them selects this host's
+    entry, and is removed from that source.
     """
     given = [source.given.pop(_HOSTNAME) for source in sources if _HOSTNAME in source.given]
     if machines.source.problems:
@@ -43,7 +44,10 @@ def find_machine(
     own: Callable[[], Iterable[str]] = own_names,
     is_own: Callable[[str], bool] = is_own_address,
 ) -> Machine | str:
-    """The machine with the name ``given``, or without one the only machine that is this one; else a sentence."""
+    """Return the entry named ``given``, or the local host's entry if ``given`` is empty.
+
+    Returns an error message instead unless exactly one entry matches.
+    """
     if given:
         found = _named(machines, given)
         if len(found) == 1:
@@ -60,7 +64,7 @@ def find_machine(
 
 
 def _named(machines: Sequence[Machine], name: str) -> list[Machine]:
-    """The machines with a name or address; where there is none, those with the same name in another domain or none."""
+    """Return the entries with this name. If there are none, match by address or by name without the domain."""
     name = name.casefold().rstrip(".")
     return [one for one in machines if one.name.casefold() == name] or [
         one
@@ -70,13 +74,13 @@ def _named(machines: Sequence[Machine], name: str) -> list[Machine]:
 
 
 def _labels(name: str) -> tuple[str, ...]:
-    """The name without its domain, where it has one; an address has none."""
+    """Return a tuple with the first label of a qualified host name, or an empty tuple for other names and IPs."""
     first, dot, rest = name.casefold().partition(".")
     return (first,) if dot and not rest.replace(".", "").isdigit() else ()
 
 
 def _names(machines: Sequence[Machine], wanted: str) -> str:
-    """The names of the machines, the one nearest to ``wanted`` first."""
+    """Format the host names as a list, with the closest match to ``wanted`` first."""
     names = [machine.name for machine in machines]
     close = difflib.get_close_matches(wanted, names, 1, 0)
     ordered = list(dict.fromkeys((*close, *names)))

@@ -1,7 +1,7 @@
-"""Decides which lines of dsdb.conf yield to the cluster file. Pure.
+"""Decides which lines of dsdb.conf are overridden by the cluster file. Pure.
 
-A line that repeats a built-in default yields, because a generated file lists every default. A loopback address is
-never a built-in default, so it takes precedence, unless the package wrote it and not the operator.
+A line that repeats a built-in default is overridden, because a generated file lists every default. A loopback address
+is never a built-in default, so it takes precedence, unless the package wrote it and not the operator.
 """
 
 from __future__ import annotations
@@ -18,7 +18,10 @@ if TYPE_CHECKING:
 
 
 def drop_defaults(file: Source, text: str, cluster: Source) -> None:
-    """Remove the yielding settings from ``file``, whose content is ``text``. Warn if an operator may have meant one."""
+    """Remove the settings that the cluster file overrides from ``file``, whose content is ``text``.
+
+    A warning is added if the operator may have set a removed value on purpose.
+    """
     for key_path, given in list(file.given.items()):
         shared = cluster.given.get(key_path)
         if shared is None:

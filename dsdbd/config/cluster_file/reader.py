@@ -1,4 +1,4 @@
-"""Reads a cluster file: its machines, its secret, and the settings for all machines. Pure."""
+"""Reads a cluster file: its hosts, its secret, and the settings for all hosts. Pure."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _SECRET_IN_FILE: KeyPath = ("meta", None, "cluster-secret-file")
 
 
 class MachinesFile(msgspec.Struct):
-    """What a cluster file says. ``source`` has the settings for all machines, and what is wrong with the file."""
+    """A parsed cluster file. ``source`` holds the settings for all hosts and any errors in the file."""
 
     name: str
     source: Source
@@ -34,13 +34,13 @@ class MachinesFile(msgspec.Struct):
 
     @property
     def digest(self) -> str:
-        """Equal for two files that mean the same, whatever their comments, blanks and order; the secret left out."""
+        """A hash of the file's hosts and settings, which ignores comments, whitespace, order and the secret."""
         given = {origin_name(key): str(one.value) for key, one in self.source.given.items()}
         machines = sorted(map(str, self.machines))
         return hashlib.sha256(json.dumps([machines, given], sort_keys=True).encode()).hexdigest()[:16]
 
     def source_of(self, machine: Machine) -> Source:
-        """All settings for one machine. Those for all machines count more than defaults, but not than its own place."""
+        """Return all settings for one host. Shared settings override the derived settings, except the host's zone."""
         others = [other for other in self.machines if other is not machine]
         origin = f"{self.name}, machine {machine.name}"
         follows = {key: GivenValue(value, origin, RANK_CLUSTER_FILE) for key, value in settings_of(machine, others)}
@@ -49,7 +49,7 @@ class MachinesFile(msgspec.Struct):
 
 
 def read_machines(text: str, name: str) -> MachinesFile:
-    """The content of a cluster file, which messages call ``name``."""
+    """Parse the text of a cluster file. ``name`` is the file name to use in error messages."""
     found = MachinesFile(name, Source())
     document = read_document(text, name, found.source)
     if document is not None:
@@ -67,11 +67,11 @@ class _Reader:
         self._is_json = document.is_json
 
     def read(self) -> None:
-        """Add machines, secret and settings to what was found, with the problems of each."""
+        """Add the hosts, the secret, the settings and any errors to the result."""
         content, source = self._content, self._found.source
         tables = [(word, content.pop(word)) for word in _MACHINES if word in content]
         if not tables and self._is_json:
-            # Trueno's file has nothing but machines.
+            # Trueno's file lists the hosts at the top level.
             tables = [("", {key: content.pop(key) for key in _other_tables(content)})]
         for word, table in tables:
             if isinstance(table, dict):
@@ -167,7 +167,7 @@ def _other_tables(content: Mapping[str, Any]) -> list[str]:
 
 
 def _machine_tables(table: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Mapping[str, Any]]]:
-    """The table of each machine by its name, which TOML has taken apart at the dots."""
+    """Yield each host's name and table, rejoining the names that TOML has split at the dots."""
     for part, content in table.items():
         name = prefix + part
         if not isinstance(content, dict):

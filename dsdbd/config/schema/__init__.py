@@ -1,1 +1,1 @@
-"""The table of every setting: sections, keys, kinds, defaults, bounds and help."""
+"""The configuration schema: every setting with its section, key, kind, default, bounds and help text."""

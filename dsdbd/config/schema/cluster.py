@@ -1,6 +1,6 @@
-"""Settings of a node among others: place, encryption, limits of writes and queries. A part of ``sections.py``."""
+"""The ``[cluster]`` settings: zone, encryption, and write and query limits. Used by ``sections.py``."""
 
-# Annotations are evaluated here on purpose: they hold the table.
+# Do not import annotations from __future__: the annotations define the settings and must be evaluated.
 from pathlib import Path
 from typing import Annotated
 
@@ -10,7 +10,7 @@ from dsdbd.config.schema.setting import RELOADED, choice, duration, file, intege
 
 
 class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """``[cluster]``: the place of this node, writes and queries across nodes, and their limits."""
+    """``[cluster]``: this node's zone, inter-node encryption, and timeouts and limits for writes and queries."""
 
     zone: Annotated[
         str,

@@ -1,6 +1,6 @@
-"""Settings of the listeners for clients: the API, the admin page and other protocols. A part of ``sections.py``."""
+"""Settings for the client listeners: the HTTP API, the web UI and other protocols. Used by ``sections.py``."""
 
-# Annotations are evaluated here on purpose: they hold the table.
+# Do not import annotations from __future__: the annotations define the settings and must be evaluated.
 from pathlib import Path
 from typing import Annotated
 
@@ -36,7 +36,7 @@ _ENABLED = boolean("enabled", False, "Listen.")
 
 
 class AdminConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """``[admin]``: a further address of the API, where browsers look for its page."""
+    """``[admin]``: an additional address for the web UI and the HTTP API."""
 
     enabled: Annotated[
         bool, boolean("enabled", True, "Serve the API, with its page, there, too; not while [http] enabled is false.")
@@ -61,7 +61,7 @@ class AdminConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HttpConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """``[http]``: the API for clients."""
+    """``[http]``: the HTTP API for clients."""
 
     enabled: Annotated[bool, boolean("enabled", True, "Serve the API.")]
     bind_address: Annotated[str, address("bind-address", ":8088", _API_ADDRESS, packaged="127.0.0.1:8088")]
@@ -199,7 +199,7 @@ class CollectdConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class OpentsdbConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """``[[opentsdb]]``: one listener for OpenTSDB's lines and its HTTP API, on the same port."""
+    """``[[opentsdb]]``: one listener for OpenTSDB's telnet protocol and HTTP API, on the same port."""
 
     enabled: Annotated[bool, _ENABLED]
     bind_address: Annotated[str, address("bind-address", ":4242", "Address to listen on.")]

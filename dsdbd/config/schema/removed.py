@@ -1,4 +1,4 @@
-"""Settings of InfluxDB 1.x and of earlier versions that have no effect, with the reasons. Their values are not read."""
+"""Settings of InfluxDB 1.x and earlier DSDB versions that are accepted but ignored, each with the reason."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ WITHOUT_EFFECT: dict[str, dict[str, str]] = {
     "continuous_queries": _all(_RESAMPLE, "recompute-previous-n recompute-no-older-than")
     | _all(_RESAMPLE, "compute-runs-per-interval compute-no-more-than"),
 }
-"""The settings by section."""
+"""The ignored settings and their reasons, by section."""
 
 RELEASED_DEFAULTS: dict[tuple[str, str], bool | int | str] = {
     ("", "reporting-disabled"): True,
@@ -90,7 +90,7 @@ SECTIONS_WITHOUT_EFFECT: dict[str, str] = {
     "registration": _NONE,
     "tls": _TLS,
 }
-"""Whole sections."""
+"""Sections that are ignored entirely, with the reasons."""
 
 VARIABLES_OF_THE_IMAGE = frozenset(
     [
@@ -108,4 +108,4 @@ VARIABLES_OF_THE_IMAGE = frozenset(
 """Variables that the start script of InfluxDB's container image reads, without their prefix."""
 
 RENAMED_SECTIONS: dict[str, str] = {"coordinator": "cluster"}
-"""Sections of InfluxDB that have another name here."""
+"""Maps InfluxDB's section names to the corresponding DSDB names."""

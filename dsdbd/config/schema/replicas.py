@@ -1,6 +1,6 @@
-"""Settings of what keeps replicas equal: hints, repair and copies of shards. A part of ``sections.py``."""
+"""Settings for hinted handoff, anti-entropy repair and shard transfers. Used by ``sections.py``."""
 
-# Annotations are evaluated here on purpose: they hold the table.
+# Do not import annotations from __future__: the annotations define the settings and must be evaluated.
 from pathlib import Path
 from typing import Annotated
 
@@ -10,7 +10,7 @@ from dsdbd.config.schema.setting import boolean, directory, duration, integer, s
 
 
 class HintedHandoffConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """``[hinted-handoff]``: hints, the writes that wait for nodes that are away."""
+    """``[hinted-handoff]``: hints, which are writes queued for nodes that are unreachable."""
 
     enabled: Annotated[bool, boolean("enabled", True, "Store hints for nodes that do not answer.")]
     dir: Annotated[Path, directory("dir", "{base}/hh", "Holds the hints, one directory per node.")]
@@ -51,7 +51,7 @@ class AntiEntropyConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TransferConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """``[transfer]``: copies of whole shards to this node, when shards move or have lost a replica."""
+    """``[transfer]``: transfers of whole shards to this node, when shards move or have lost a replica."""
 
     max_shards: Annotated[
         int, integer("max-shards", 2, "Shards that are copied at the same time.", least=1, most=100, unit="shards")

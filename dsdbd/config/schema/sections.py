@@ -1,12 +1,12 @@
-"""The table of every setting: one frozen class per section, one attribute per key.
+"""The definition of every setting: one frozen class per section, and one attribute per key.
 
-An attribute is the key with ``_`` for ``-``; durations end in ``_s`` (float seconds), sizes in ``_bytes`` (int).
-The second half of each annotation is the line of the table: key, default as in TOML, help. The parser, the renderer,
-the environment names and docs/reference/config.md all come from these lines; the names of the sections are in SECTIONS
-of ``table.py``, settings without effect in ``removed.py``.
+An attribute is named after its key, with ``_`` for ``-``. Durations end in ``_s`` (float seconds) and sizes in
+``_bytes`` (int). Each annotation includes a ``Setting`` with the key, the TOML default and the help text. The parser,
+the renderer, the environment variable names and docs/reference/config.md are all derived from these annotations.
+``table.py`` lists the sections in SECTIONS, and ``removed.py`` lists the ignored settings.
 """
 
-# Annotations are evaluated here on purpose: they hold the table.
+# Do not import annotations from __future__: the annotations define the settings and must be evaluated.
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated, NamedTuple
@@ -44,7 +44,7 @@ _LOG_LEVELS = ("debug", "info", "warning", "warn", "error", "critical")
 
 
 class MetaConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """``[meta]``: this node's part in the cluster's metadata."""
+    """``[meta]``: this node's role in replicating the cluster metadata."""
 
     enabled: Annotated[bool, boolean("enabled", True, "This node may vote on the cluster's metadata.")]
     dir: Annotated[
@@ -224,7 +224,7 @@ class ShardPrecreationConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MonitorConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """``[monitor]``: figures that each node stores about itself."""
+    """``[monitor]``: statistics that each node stores about itself."""
 
     store_enabled: Annotated[bool, boolean("store-enabled", True, "Store the figures of this node, to be queried.")]
     store_database: Annotated[str, string("store-database", "_internal", "Database for them, created when missing.")]
@@ -232,7 +232,7 @@ class MonitorConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SubscriberConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """``[subscriber]``: copies of incoming points for subscribers."""
+    """``[subscriber]``: forwarding of incoming points to subscriptions."""
 
     enabled: Annotated[bool, boolean("enabled", True, "Send points to subscriptions.")]
     http_timeout_s: Annotated[
@@ -278,7 +278,7 @@ class ContinuousQueriesConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LoggingConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """``[logging]``: the log on standard error."""
+    """``[logging]``: the daemon log, which is written to standard error."""
 
     level: Annotated[
         str,
@@ -293,7 +293,7 @@ class LoggingConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class BackupConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """``[backup]``: backups that the cluster takes by itself."""
+    """``[backup]``: automatic scheduled backups."""
 
     destination: Annotated[
         str,
@@ -329,27 +329,27 @@ class BackupConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ConfigWarning(NamedTuple):
-    """A log event about a configuration that is accepted but not followed in every line."""
+    """A log event that warns about a setting that is accepted but ignored or overridden."""
 
     event: str
     values: Mapping[str, str]
 
 
 class ClusterFile(NamedTuple):
-    """The file that all machines of the cluster start with, as far as no setting says it."""
+    """The properties of the cluster file that are not represented as settings."""
 
     path: Path
     machine: str
-    """The name that it has for this machine."""
+    """The name of this host's entry in the file."""
     digest: str
-    """Equal for files that mean the same."""
+    """A hash that is equal for files with the same hosts and settings."""
     secret: str
     may_found: bool
-    """Whether this machine may found the cluster: not where the file names another one for it."""
+    """True if this host may bootstrap the cluster, or False if the file designates another host."""
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True):
-    """The whole configuration of a daemon."""
+    """The complete configuration of a daemon."""
 
     bind_address: Annotated[
         str, address("bind-address", ":8088", "Node-to-node address; may be the same as that of [http].")
@@ -386,7 +386,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     udp: tuple[UdpConfig, ...]
     logging: LoggingConfig
     source: Path | None = None
-    """The file that was read; None if there was none."""
+    """The configuration file that was read, or None."""
     cluster_file: ClusterFile | None = None
     origins: Mapping[str, str] = {}
     """Where each given setting came from: ``"meta.dir"`` → ``"/etc/dsdb/dsdb.conf:12"``; defaults are absent."""

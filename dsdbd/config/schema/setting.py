@@ -1,8 +1,8 @@
-"""A setting: key, kind, default, bounds, help. Parses, checks and prints single values; knows no section.
+"""The ``Setting`` type, and functions that parse, validate and format the value of a single setting.
 
-A setting is attached to the attribute that holds its value (``Annotated[float, duration(...)]``), so table and
-classes cannot differ. Values arrive as TOML gives them, or as texts: from variables, and with quotes where none belong.
-ValueError texts read "reason; what to write instead".
+Each setting is attached to the attribute that holds its value (``Annotated[float, duration(...)]``), so the schema and
+the classes cannot diverge. A value arrives either as a TOML value or as a string, for example from an environment
+variable. ValueError messages have the form "reason; suggested fix".
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ Value = bool | int | float | str | Path | tuple[str, ...] | None
 
 
 class BadValue(ValueError):
-    """A value of the wrong type; the text says what to write instead."""
+    """A value has the wrong type. The message suggests a fix."""
 
 
 class Kind(StrEnum):
-    """How a value is written and checked."""
+    """The type of a setting, which determines how its value is parsed and validated."""
 
     BOOLEAN = "boolean"
     INTEGER = "integer"
@@ -45,7 +45,7 @@ class Kind(StrEnum):
 
 
 class Setting(msgspec.Struct, frozen=True):
-    """One line of the table. ``default`` is written as in TOML; ``{base}`` in it is the directory of the profile."""
+    """The definition of one setting. ``default`` is a TOML value, in which ``{base}`` is the base directory."""
 
     key: str
     kind: Kind
@@ -56,62 +56,62 @@ class Setting(msgspec.Struct, frozen=True):
     maximum: float | None = None
     choices: tuple[str, ...] = ()
     optional: bool = False
-    """An empty string, path or address is a value of its own (none, off) instead of "not set"."""
+    """True if an empty string, path or address is a valid value ("none" or "off"), and does not mean "unset"."""
     packaged: str = ""
-    """The value in the first configuration that the packages make, where that is not ``default``."""
+    """The value in the configuration that the packages install, if it differs from ``default``."""
     zero_is_most: bool = False
-    """Zero means no limit in InfluxDB: here the maximum."""
+    """True if zero, which means "no limit" in InfluxDB, is replaced with the maximum."""
     reloads: bool = False
-    """Marked ``RELOADED``."""
+    """True if the setting is marked ``RELOADED`` and can be changed without a restart."""
 
     @property
     def attribute(self) -> str:
-        """Name of the attribute: the key with a unit, e.g. ``write_timeout_s``."""
+        """The attribute name: the key with a unit suffix, such as ``write_timeout_s``."""
         suffix = {Kind.DURATION: "_s", Kind.SIZE: "_bytes"}.get(self.kind, "")
         return self.key.replace("-", "_") + suffix
 
 
 RELOADED: Final = "reloaded"
-"""Marks a setting that a running daemon takes over: who uses it reads it from ``LocalNode.config`` each time."""
+"""Marks a setting that can change without a restart. Code must read it from ``LocalNode.config`` on every use."""
 
 
 def boolean(key: str, default: bool, text: str) -> Setting:
-    """A setting that is true or false."""
+    """Define a boolean setting."""
     return Setting(key, Kind.BOOLEAN, default, text)
 
 
 def integer(key: str, default: int, text: str, *, least: int, most: int, unit: str = "") -> Setting:
-    """A whole number with bounds."""
+    """Define an integer setting with inclusive bounds."""
     return Setting(key, Kind.INTEGER, default, text, unit, least, most)
 
 
 def string(key: str, default: str, text: str, *, optional: bool = True) -> Setting:
-    """Free text. Unless ``optional``, an empty one counts as not set."""
+    """Define a string setting. Unless it is ``optional``, an empty string is treated as unset."""
     return Setting(key, Kind.STRING, default, text, optional=optional)
 
 
 def host(key: str, default: str, text: str) -> Setting:
-    """A host name or IP address without a port, or nothing."""
+    """Define a setting that holds a host name or IP address without a port, and may be empty."""
     return Setting(key, Kind.HOST, default, text)
 
 
 def directory(key: str, default: str, text: str) -> Setting:
-    """A directory that must be named."""
+    """Define a required directory setting."""
     return Setting(key, Kind.PATH, default, text)
 
 
 def file(key: str, default: str, text: str) -> Setting:
-    """A file, or nothing: the attribute is then None."""
+    """Define an optional file setting. An empty path is stored as None."""
     return Setting(key, Kind.PATH, default, text, optional=True)
 
 
 def address(key: str, default: str, text: str, *, optional: bool = False, packaged: str = "") -> Setting:
-    """An address to listen on. If ``optional``, an empty text switches the listener off."""
+    """Define a listen address setting. If it is ``optional``, an empty string disables the listener."""
     return Setting(key, Kind.ADDRESS, default, text, optional=optional, packaged=packaged)
 
 
 def duration(key: str, default: str, text: str, *, least: str = "1ms", most: str = "87600h") -> Setting:
-    """A time span in seconds with bounds."""
+    """Define a duration setting with inclusive bounds. The value is stored in seconds."""
     low, high = values.parse_duration(least), values.parse_duration(most)
     return Setting(key, Kind.DURATION, default, text, "seconds", low, high)
 
@@ -126,29 +126,29 @@ def size(
     unit: str = "bytes",
     zero_is_most: bool = False,
 ) -> Setting:
-    """A number of bytes with bounds."""
+    """Define a size setting, in bytes, with inclusive bounds."""
     return Setting(key, Kind.SIZE, default, text, unit, least, most, zero_is_most=zero_is_most)
 
 
 def choice(key: str, default: str, text: str, *choices: str) -> Setting:
-    """One of the texts ``choices``."""
+    """Define a setting whose value must be one of ``choices``."""
     return Setting(key, Kind.CHOICE, default, text, choices=choices)
 
 
 def strings(key: str, text: str) -> Setting:
-    """A list of strings, empty unless given."""
+    """Define a setting that holds a list of strings and is empty by default."""
     return Setting(key, Kind.LIST, (), text)
 
 
 def join_list(key: str, text: str) -> Setting:
-    """Addresses of other nodes, empty unless given."""
+    """Define a setting that holds a list of node addresses and is empty by default."""
     return Setting(key, Kind.JOIN, "", text)
 
 
 def parse_value(setting: Setting, raw: object) -> Value:
-    """The typed value of a TOML value or of a text for ``setting``; None where an empty text means "not set".
+    """Convert a TOML value or a string to the setting's type. Return None if an empty string means "unset".
 
-    Raises ValueError for a wrong type, an unreadable text and a number outside its bounds.
+    Raises ValueError if the value has the wrong type, cannot be parsed, or is out of bounds.
     """
     if isinstance(raw, str):
         return _parse_text(setting, raw)
@@ -241,7 +241,7 @@ def _choice(setting: Setting, word: str) -> str:
 
 
 def _list_in(text: str) -> list[object]:
-    """The list that a text holds, or the text as the only entry."""
+    """Parse a string as a TOML list if it starts with "[", otherwise return it as a one-element list."""
     if not text.startswith("["):
         return [text]
     try:
@@ -291,7 +291,7 @@ def _type_name(raw: object) -> str:
 
 
 def value_to_toml(setting: Setting, value: Value) -> str:
-    """The TOML text of a typed value; reading it back gives an equal value."""
+    """Format a typed value as TOML. Parsing the result yields an equal value."""
     match setting.kind:
         case Kind.BOOLEAN:
             return "true" if value else "false"

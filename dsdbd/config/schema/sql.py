@@ -1,6 +1,6 @@
-"""Settings of SQL. A part of ``sections.py``."""
+"""The ``[sql]`` settings. Used by ``sections.py``."""
 
-# Annotations are evaluated here on purpose: they hold the table.
+# Do not import annotations from __future__: the annotations define the settings and must be evaluated.
 from pathlib import Path
 from typing import Annotated
 
@@ -10,7 +10,7 @@ from dsdbd.config.schema.setting import RELOADED, address, boolean, choice, file
 
 
 class SqlConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """``[sql]``: questions in SQL."""
+    """``[sql]``: SQL queries."""
 
     enabled: Annotated[bool, boolean("enabled", True, "Answer SQL.")]
     pgsql_bind_address: Annotated[

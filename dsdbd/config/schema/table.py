@@ -1,4 +1,4 @@
-"""The classes of ``sections.py`` as a table: sections in order, each with its settings and environment names."""
+"""Builds a table of the sections and their settings from the classes in ``sections.py``."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from dsdbd.config.schema import removed, sections
 from dsdbd.config.schema.setting import RELOADED, Setting
 
 ENVIRONMENT_PREFIXES = ("INFLUXDB_", "DSDB_")
-"""Prefixes of overriding variables, weakest first."""
+"""The prefixes of the environment variables that override settings, in increasing order of precedence."""
 TOP = ""
-"""Name of the part of the file above every section."""
+"""The section name of the top-level settings, which precede all sections in the file."""
 
 _HYPHENATED = ("shard-precreation", "hinted-handoff", "anti-entropy")
 
 
 class Section(msgspec.Struct, frozen=True):
-    """One section of the file."""
+    """One section of the configuration file."""
 
     name: str
     attribute: str
@@ -31,7 +31,7 @@ class Section(msgspec.Struct, frozen=True):
 
     @property
     def title(self) -> str:
-        """The header as it stands in the file; empty for the top level."""
+        """The section header as written in the file, or an empty string for the top level."""
         return f"[[{self.name}]]" if self.is_array else f"[{self.name}]" if self.name else ""
 
     @property
@@ -41,12 +41,12 @@ class Section(msgspec.Struct, frozen=True):
 
     @property
     def help(self) -> str:
-        """Subject of the section, as one sentence."""
+        """A one-sentence description of the section, taken from the first line of its class docstring."""
         text = (self.cls.__doc__ or "").splitlines()[0].partition(": ")[2]
         return text[:1].upper() + text[1:]
 
     def entries(self, config: sections.Config) -> list[tuple[int | None, Any]]:
-        """The objects with the values of this section, each with its number if there may be several."""
+        """Return this section's (index, values) pairs from ``config``. The index is None unless it is an array."""
         found: Any = getattr(config, self.attribute) if self.name else config
         return list(enumerate(found)) if self.is_array else [(None, found)]
 
@@ -80,7 +80,7 @@ SECTIONS: dict[str, Section] = _sections()
 
 
 def environment_suffix(section: str, key: str, index: int | None = None) -> str:
-    """The part of a variable's name after its prefix, e.g. ``META_HTTP_BIND_ADDRESS`` or ``GRAPHITE_0_ENABLED``."""
+    """Return an environment variable's name without its prefix, such as ``GRAPHITE_0_ENABLED``."""
     parts = [section] if section else []
     parts += [] if index is None else [str(index)]
     return "_".join([*parts, key]).replace("-", "_").replace(".", "_").upper()
