@@ -142,7 +142,7 @@ def _loss(spare: int, end: str) -> str:
         return f"{end} are unavailable because too many nodes are down"
     if not spare:
         return f"{end} cannot tolerate another node failure"
-    return f"{spare} more {'node' if spare == 1 else 'nodes'} may be lost before {end}"
+    return f"{end} can tolerate {spare} more node {'failure' if spare == 1 else 'failures'}"
 
 
 def _activity(document: Mapping[str, Any]) -> list[str]:

@@ -15,4 +15,4 @@ def refusal(url: str, code: int, document: Any) -> str:
     if code == 404:
         return f"{url} has no {STATUS_PATH} endpoint: the server is not a DSDB node."
     reason = document.get("error") if isinstance(document, Mapping) else None
-    return f"{url} answers {STATUS_PATH} with {code}: {reason or 'not the state of a cluster'}."
+    return f"{url} responded to {STATUS_PATH} with status {code}: {reason or 'the response is not a cluster status'}."

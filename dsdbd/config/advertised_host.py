@@ -42,8 +42,9 @@ def advertised_host(config: Config, bind_address: str, os_hostname: str, resolve
     return AdvertisedHost(
         LOCALHOST,
         "default",
-        f"other machines cannot reach this node as {LOCALHOST}: its own name {os_hostname!r} is not one that resolves "
-        "to an address other machines can use; set -hostname, or hostname in the configuration, before others join",
+        f"other hosts cannot reach this node as {LOCALHOST}: its host name {os_hostname!r} does not resolve to an "
+        "address that other hosts can use; set -hostname, or hostname in the configuration, before other nodes "
+        "join",
     )
 
 

@@ -43,7 +43,7 @@ MAX_FILE_BYTES = 1 << 20
 """The maximum size of a configuration file. Real configurations are only a few kilobytes."""
 PACKAGED_BASE = "/var/lib/dsdb"
 
-_NO_CLUSTER_FILE = "copy that of another machine, or write [machines.NAME] into it for each machine"
+_NO_CLUSTER_FILE = "copy the cluster file from another host, or create it with a [machines.NAME] section for each host"
 _PLACEHOLDER = re.compile(r"^~[^/]*|\$(?:\{(\w+)\}|(\w+))?")
 _BIND_ADDRESSES: tuple[KeyPath, KeyPath] = (("meta", None, "bind-address"), (TOP, None, "bind-address"))
 
@@ -121,20 +121,22 @@ def _read_text(path: Path, advice: str = "") -> str:
         with path.open("rb") as file:
             content = file.read(MAX_FILE_BYTES + 1)
         if len(content) > MAX_FILE_BYTES:
-            raise ConfigError(f"{path}: larger than {MAX_FILE_BYTES} bytes, so not a configuration; name another file")
+            raise ConfigError(
+                f"{path}: exceeds the maximum configuration size of {MAX_FILE_BYTES} bytes; specify another file"
+            )
         return decode_text(content, comments=COMMENT_LINES)
     except FileNotFoundError:
-        advice = advice or f"make one with 'dsdbd config > {path}', or start without -config"
+        advice = advice or f"create one with 'dsdbd config > {path}', or start without -config"
         raise ConfigError(f"{path}: there is no such file; {advice}") from None
     except IsADirectoryError:
-        raise ConfigError(f"{path}: a directory, not a file; name the configuration file in it") from None
+        raise ConfigError(f"{path}: is a directory; specify the configuration file inside it") from None
     except PermissionError:
         raise ConfigError(f"{path}: not readable by this user; {_access_advice(path)}") from None
     except TextError as error:
         raise ConfigError(f"{path}:{error.line}: {error.cause}") from None
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
-        raise ConfigError(f"{path}: cannot be read: {reason}; name another file") from None
+        raise ConfigError(f"{path}: cannot be read: {reason}; specify another file") from None
 
 
 def _access_advice(path: Path) -> str:
@@ -239,11 +241,11 @@ class _Builder:
             name = found[1] or found[2] or ("HOME" if found[0] == "~" else "")
             if not self._environ.get(name):
                 cause = (
-                    f'{name} is not set, so "{found[0]}" has no meaning'
+                    f'{name} is not set, so "{found[0]}" cannot be expanded'
                     if name
-                    else f'"{found[0]}" has no meaning here'
+                    else f'"{found[0]}" cannot be expanded'
                 )
-                self._report(key_path, f"{cause}; write the whole path")
+                self._report(key_path, f"{cause}; use an absolute path")
                 return path
         return Path(_PLACEHOLDER.sub(lambda found: self._environ[found[1] or found[2] or "HOME"], text))
 
@@ -259,7 +261,7 @@ class _Builder:
         section, _, key = key_path
         influx_section = {"meta": "Meta", "data": "Data", "hinted-handoff": "HintedHandoff"}[section]
         influx_key = {"dir": "Dir", "wal-dir": "WALDir"}[key]
-        self._report(key_path, f"{influx_section}.{influx_key} must be specified; give the path of a directory")
+        self._report(key_path, f"{influx_section}.{influx_key} must be specified; set it to the path of a directory")
 
     def _apply_rules(self, config: Config) -> None:
         for broken in rules.broken_rules(config):

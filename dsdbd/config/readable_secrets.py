@@ -21,20 +21,20 @@ def readable_secret_warnings(config: Config) -> Iterator[str]:
     http, meta, admin = config.http, config.meta, config.admin
     files: dict[Path, str] = {}
     if http.https_enabled and http.https_certificate is not None:
-        files[http.https_private_key or http.https_certificate] = "the private key of [http]"
+        files[http.https_private_key or http.https_certificate] = "the [http] private key"
     if meta.https_enabled and meta.https_certificate is not None:
-        files[meta.https_certificate] = "the private key of [meta]"
+        files[meta.https_certificate] = "the [meta] private key"
     if http.enabled and admin.enabled and admin.https_enabled and admin.https_certificate is not None:
-        files[admin.https_certificate] = "the private key of [admin]"
+        files[admin.https_certificate] = "the [admin] private key"
     for opentsdb in config.opentsdb:
         if opentsdb.enabled and opentsdb.tls_enabled and opentsdb.certificate is not None:
-            files[opentsdb.private_key or opentsdb.certificate] = "the private key of [[opentsdb]]"
+            files[opentsdb.private_key or opentsdb.certificate] = "the [[opentsdb]] private key"
     for collectd in config.collectd:
         if collectd.enabled and collectd.auth_file is not None:
-            files[collectd.auth_file] = "the passwords of [[collectd]]"
+            files[collectd.auth_file] = "the [[collectd]] passwords"
     for path in (config.source, config.cluster_file and config.cluster_file.path):
         if http.shared_secret and path and config.origins["http.shared-secret"].startswith(f"{path}:"):
-            files[path] = "[http] shared-secret, and with it log in as anybody,"
+            files[path] = "[http] shared-secret, which allows logging in as any user,"
     return filter(None, itertools.starmap(_exposure, files.items()))
 
 
@@ -46,7 +46,7 @@ def _exposure(path: Path, secret: str) -> str:
         return ""
     if not mode & stat.S_IROTH:
         return ""
-    return f"every user of this machine can read {secret} in {path}; run: {hiding_command(path)}"
+    return f"every user on this host can read {secret} in {path}; run: {hiding_command(path)}"
 
 
 def hiding_command(path: Path) -> str:

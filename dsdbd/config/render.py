@@ -18,10 +18,10 @@ from dsdbd.text.redaction import REDACTED, redact
 
 _WIDTH = 100
 _HEADER = f"""\
-{HEADER} The values below are in force; a line that is removed takes its default.
+{HEADER} These are the effective values; remove a line to use its default.
 # Durations are written "500ms", "10s", "1m30s", "168h", "7d"; sizes are bytes, or "64k", "25m", "1g".
-# An address is "host:port", ":port" for every interface, or "[::1]:port".
-# Every setting can also be given as an environment variable, e.g. DSDB_META_DIR for dir in [meta].
+# An address is "host:port", ":port" for all interfaces, or "[::1]:port".
+# Every setting can also be set with an environment variable, e.g. DSDB_META_DIR for dir in [meta].
 """
 
 

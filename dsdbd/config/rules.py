@@ -42,19 +42,20 @@ def _timings(config: Config) -> Iterator[BrokenRule]:
     if meta.election_timeout_s <= 3 * meta.commit_timeout_s:
         yield BrokenRule(
             (election, commit),
-            f"not more than three times commit-timeout ({format_duration(meta.commit_timeout_s)}), so that one late "
+            f"must exceed three times commit-timeout ({format_duration(meta.commit_timeout_s)}), or a single late "
             "message would start an election; raise election-timeout or lower commit-timeout",
         )
     if meta.leader_lease_timeout_s >= meta.election_timeout_s:
         yield BrokenRule(
             (_key("meta", "leader-lease-timeout"), election),
-            f"not below election-timeout ({format_duration(meta.election_timeout_s)}), so that two leaders could "
-            "overlap; lower leader-lease-timeout or raise election-timeout",
+            f"must be less than election-timeout ({format_duration(meta.election_timeout_s)}), or two leaders "
+            "could overlap; lower leader-lease-timeout or raise election-timeout",
         )
     if handoff.retry_interval_s > handoff.retry_max_interval_s:
         yield BrokenRule(
             (_key("hinted-handoff", "retry-interval"), _key("hinted-handoff", "retry-max-interval")),
-            f"above retry-max-interval ({format_duration(handoff.retry_max_interval_s)}); lower it or raise that",
+            f"exceeds retry-max-interval ({format_duration(handoff.retry_max_interval_s)}); lower retry-interval "
+            "or raise retry-max-interval",
         )
 
 
@@ -66,13 +67,13 @@ def _tls(config: Config) -> Iterator[BrokenRule]:
         if enabled and certificate is None:
             yield BrokenRule(
                 (_key(section, "https-enabled"), _key(section, "https-certificate")),
-                f"there is no certificate; set https-certificate in [{section}] to a PEM file",
+                f"requires a certificate; set https-certificate in [{section}] to a PEM file",
             )
     for index, listener in enumerate(config.opentsdb):
         if listener.enabled and listener.tls_enabled and listener.certificate is None:
             yield BrokenRule(
                 (_key("opentsdb", "tls-enabled", index), _key("opentsdb", "certificate", index)),
-                "there is no certificate; set certificate in [[opentsdb]] to a PEM file",
+                "requires a certificate; set certificate in [[opentsdb]] to a PEM file",
             )
 
 
@@ -86,8 +87,8 @@ def _sizes(config: Config) -> Iterator[BrokenRule]:
     if data.cache_snapshot_memory_size_bytes > data.cache_max_memory_size_bytes:
         yield BrokenRule(
             (_key("data", "cache-snapshot-memory-size"), _key("data", "cache-max-memory-size")),
-            f"above cache-max-memory-size ({data.cache_max_memory_size_bytes}), so that writes would be refused before "
-            "a flush starts; lower it or raise that",
+            f"exceeds cache-max-memory-size ({data.cache_max_memory_size_bytes}), so writes would be rejected "
+            "before a flush starts; lower this setting or raise cache-max-memory-size",
         )
 
 
@@ -100,7 +101,7 @@ def _backup(config: Config) -> Iterator[BrokenRule]:
         except ValueError as error:
             reason = str(error)
     elif destination and not Path(destination).is_absolute():
-        reason = 'not a whole path; write one like "/backup", or "s3://bucket/path"'
+        reason = 'not an absolute path; use a path such as "/backup", or "s3://bucket/path"'
     if reason:
         yield BrokenRule((_key("backup", "destination"),), reason)
 
@@ -119,7 +120,7 @@ def _directories(config: Config) -> Iterator[BrokenRule]:
             if path == other_path:
                 yield BrokenRule(
                     (key_path, other),
-                    f"the same directory as [{other[0]}] {other[2]}; give each a directory of its own",
+                    f"the same directory as [{other[0]}] {other[2]}; use a separate directory for each setting",
                 )
     # Subdirectories of the data, WAL and hint directories are read as databases or nodes. The meta directory may
     # contain other directories.
@@ -128,8 +129,8 @@ def _directories(config: Config) -> Iterator[BrokenRule]:
             if other_path in path.parents:
                 yield BrokenRule(
                     (key_path, other),
-                    f"inside [{other[0]}] {other[2]} ({other_path}), where every directory is taken for stored data; "
-                    "give it a directory outside",
+                    f"inside [{other[0]}] {other[2]} ({other_path}), where every subdirectory is treated as "
+                    "stored data; use a directory outside it",
                 )
 
 
@@ -138,6 +139,6 @@ def _zone(config: Config) -> Iterator[BrokenRule]:
     if len(zone) > MAX_ZONE_CHARACTERS or zone != zone.strip() or first_invisible(zone):
         yield BrokenRule(
             (_key("cluster", "zone"),),
-            f"not the name of a zone; write at most {MAX_ZONE_CHARACTERS} visible characters without blanks around "
-            'them, like "a" or "rack 7"',
+            f"invalid zone name; use at most {MAX_ZONE_CHARACTERS} visible characters without leading or trailing "
+            'spaces, such as "a" or "rack 7"',
         )

@@ -168,7 +168,7 @@ def _environment_names(entries: Mapping[str, int]) -> dict[str, list[tuple[KeyPa
 
 def _reason_without_effect(suffix: str) -> str:
     if suffix in VARIABLES_OF_THE_IMAGE:
-        return "only the container image of InfluxDB reads it; use CREATE DATABASE and CREATE USER"
+        return "only InfluxDB's container image reads it; use CREATE DATABASE and CREATE USER"
     sections = (reason for name, reason in SECTIONS_WITHOUT_EFFECT.items() if suffix.startswith(f"{name.upper()}_"))
     return next(sections, "")
 

@@ -79,13 +79,13 @@ def _syntax(error: tomli.TOMLDecodeError) -> str:
     where = f"(column {error.colno})"
     if twice := re.match(r"cannot declare (\(.*\)) twice", message):
         section = ".".join(re.findall(r"'([^']*)'", twice[1]))
-        return f"[{section}] stands twice {where}; put all its keys under one header"
+        return f"duplicate section [{section}] {where}; put all its keys under one header"
     if "overwrite" in message:
-        return f"a key stands twice {where}; remove one of the two lines"
+        return f"duplicate key {where}; remove one of the two lines"
     if message.startswith(r"illegal character '\n'"):
         return f"the quote is not closed {where}; close it on the same line"
     if message.startswith(("invalid value", "expected newline")):
-        return f'{message} {where}; text, paths, addresses and durations stand in quotes: key = "value"'
+        return f'{message} {where}; strings, paths, addresses and durations must be quoted: key = "value"'
     return f"{message} {where}; a line is [section], key = value or # comment"
 
 
@@ -106,7 +106,7 @@ class _FileReader:
             entries: list[Any] = content if isinstance(content, list) else [content]
             is_table = bool(entries) and all(isinstance(entry, dict) for entry in entries)
             if name in tables:
-                self._problem((name, None, ""), f"[{name}] stands twice; put all its keys under one header")
+                self._problem((name, None, ""), f"duplicate section [{name}]; put all its keys under one header")
             elif is_table or (name and name in SECTIONS):
                 tables[name] = entries if is_table or content == [] else [None]
             else:
@@ -144,7 +144,7 @@ class _FileReader:
             if (section.name, key) in _OLDER_KEYS:
                 older[_OLDER_KEYS[section.name, key]] = raw
             elif key in given:
-                self._problem((section.name, index, key), f"{written}: stands twice; remove one of the two lines")
+                self._problem((section.name, index, key), f"{written}: duplicate key; remove one of the two lines")
             else:
                 given[key] = raw
         for key in older.keys() & given.keys():
@@ -204,9 +204,9 @@ def _meant_key(section: Section, key: str, known: Iterable[str]) -> str:
     if section.name == "hinted-handoff" and key == "retry-max":
         return "did you mean retry-max-interval?"
     if key in SECTIONS[TOP].known:
-        return "it stands at the top of the file, above every section"
+        return "move it to the top of the file, before the first section"
     homes = [other.title for other in SECTIONS.values() if other.name and key in other.known and key != "enabled"]
     if homes:
-        return f"it belongs to {' or '.join(homes[:3])}"
+        return f"it belongs in {' or '.join(homes[:3])}"
     close = nearest(key, known)
     return f"did you mean {close}?" if close else "run 'dsdbd config' to see every key"

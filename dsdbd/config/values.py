@@ -73,7 +73,7 @@ def parse_duration(text: str) -> float:
     if not body:
         raise ValueError(_BAD_DURATION)
     if total > MAX_DURATION_NS:
-        raise ValueError("too long a duration; the longest is 292 years")
+        raise ValueError("duration too long; the maximum is 292 years")
     # Truncate to whole nanoseconds, as Go does, so that the value survives formatting and parsing.
     return int(total) / NANOSECONDS
 
@@ -115,7 +115,7 @@ def parse_size(value: int | str) -> int:
     if value < 0:
         raise ValueError("a size cannot be negative; write 0 or more bytes")
     if value > MAX_SIZE_BYTES:
-        raise ValueError(f"too large a size; the largest is {MAX_SIZE_BYTES} bytes")
+        raise ValueError(f"size too large; the maximum is {MAX_SIZE_BYTES} bytes")
     return value
 
 
@@ -130,19 +130,19 @@ def check_host(host: str) -> str:
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
         if ":" not in host:
-            raise ValueError("square brackets are for IPv6 addresses only; leave them out")
+            raise ValueError("square brackets are for IPv6 addresses only; remove them")
     if ":" in host:
         try:
             return str(ipaddress.IPv6Address(host))
         except ValueError:
             if host.count(":") == 1:
-                raise ValueError("not a host alone; leave the port out here") from None
-            raise ValueError('not an IPv6 address; it looks like "2001:db8::1"') from None
+                raise ValueError("expected a host without a port; remove the port") from None
+            raise ValueError('not an IPv6 address; use the form "2001:db8::1"') from None
     if re.fullmatch(r"[0-9.]+", host):
         try:
             return str(ipaddress.IPv4Address(host))
         except ValueError:
-            raise ValueError("not an IPv4 address; it has four numbers from 0 to 255") from None
+            raise ValueError("not an IPv4 address; use four numbers from 0 to 255") from None
     if _HOST.fullmatch(host) is None:
         raise ValueError("not a host name or IP address; use letters, digits, dots and hyphens")
     return host
@@ -151,7 +151,7 @@ def check_host(host: str) -> str:
 def split_address(address: str) -> tuple[str, int]:
     """Split ``host:port``. The host is empty for all interfaces, and has no IPv6 brackets. Raises ValueError."""
     if "://" in address:
-        raise ValueError('an address has no scheme; write "host:port"')
+        raise ValueError('an address must not have a scheme; write "host:port"')
     host, colon, port_text = address.rpartition(":")
     if not colon or address.endswith("]"):
         raise ValueError('no port; write "host:port" or ":port"')
@@ -160,7 +160,7 @@ def split_address(address: str) -> tuple[str, int]:
             raise ValueError('more than one port; write "host:port"')
         raise ValueError('an IPv6 address needs square brackets; write "[::1]:8088"')
     if not (port_text.isascii() and port_text.isdigit()) or not 1 <= int(port_text[:6]) <= 65535:
-        raise ValueError("not a port; it is a number from 1 to 65535")
+        raise ValueError("not a port; use a number from 1 to 65535")
     return (check_host(host) if host else ""), int(port_text)
 
 
@@ -188,7 +188,7 @@ def parse_join(text: str) -> tuple[str, ...]:
     """
     if any(_IPV6_IN_BRACKETS.fullmatch(part) is None for part in re.findall(r"\[[^]]*\]?|\]", text)):
         raise ValueError(
-            "square brackets only mark optional words in the guide; leave them out and write dsdb1:8091,dsdb2:8091"
+            "square brackets only mark optional parts in the documentation; remove them and write dsdb1:8091,dsdb2:8091"
         )
     text = _without_spaces_around_colons(re.sub(r"^--?join[\s=]+", "", text))
     entries = [entry for entry in re.split(r"[,;\s]+", text) if entry]
@@ -199,7 +199,9 @@ def parse_join(text: str) -> tuple[str, ...]:
         except ValueError as error:
             raise ValueError(f'"{redact(entry)}": {error}' if len(entries) > 1 else str(error)) from None
     if len(addresses) > MAX_JOIN_ADDRESSES:
-        raise ValueError(f"more than {MAX_JOIN_ADDRESSES} addresses; name a few members, one that answers is enough")
+        raise ValueError(
+            f"more than {MAX_JOIN_ADDRESSES} addresses; list only a few members, because one reachable member is enough"
+        )
     return tuple(addresses)
 
 

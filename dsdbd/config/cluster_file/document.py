@@ -61,7 +61,7 @@ def _table(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     if len(table) < len(pairs):
         keys = [key for key, _ in pairs]
         twice = next(key for key in table if keys.count(key) > 1)
-        raise ValueError(f'"{twice}" stands twice in one table')
+        raise ValueError(f'duplicate key "{twice}"')
     return table
 
 

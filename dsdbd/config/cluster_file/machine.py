@@ -22,20 +22,17 @@ _OTHER_ROLES = ("master", "backend", "index", "compute")
 KEYS: Mapping[str, Setting] = {
     one.key: one
     for one in (
-        settings.host("address", "", "Name or address at which the others reach it."),
+        settings.host("address", "", "Host name or IP address at which peers reach the host."),
         settings.integer("port", 8088, "Port for clients and other nodes.", least=1, most=65535),
         settings.integer("meta-port", 8091, "Port where nodes join and follow the metadata.", least=1, most=65535),
-        settings.strings("roles", "What it does beside answering queries: meta, data."),
+        settings.strings("roles", "Roles in addition to serving queries: meta, data."),
         SECTIONS["cluster"].settings["zone"],
         *(settings.boolean(role, False, "A role.") for role in _OTHER_ROLES),
     )
 }
 
 
-_ROLES = (
-    'write "meta" for a vote on the metadata, "data" for storage of points, both, or [] for a machine that only '
-    "answers queries"
-)
+_ROLES = 'use "meta" to vote on the metadata, "data" to store points, both, or [] for a query-only node'
 
 
 class Machine(msgspec.Struct, frozen=True):
@@ -65,7 +62,7 @@ def read_machine(name: str, table: Mapping[str, object]) -> tuple[Machine | None
         key = written.lower().replace("_", "-")
         if key not in KEYS:
             close = nearest(key, KEYS)
-            meant = f"did you mean {close}?" if close else f"a machine has {', '.join(list(KEYS)[:5])}"
+            meant = f"did you mean {close}?" if close else f"valid keys are {', '.join(list(KEYS)[:5])}"
             problems.append((written, f"{written}: unknown key; {meant}"))
             continue
         try:
@@ -83,7 +80,7 @@ def read_machine(name: str, table: Mapping[str, object]) -> tuple[Machine | None
     try:
         address = str(values.get("address") or check_host(name))
     except ValueError as error:
-        problems.append(("", f"{error}; or name the machine as you like and give its address"))
+        problems.append(("", f"{error}; or keep this name and set address in its section"))
     if problems:
         return None, problems
     machine = Machine(

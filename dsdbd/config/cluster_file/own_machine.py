@@ -52,15 +52,18 @@ def find_machine(
         found = _named(machines, given)
         if len(found) == 1:
             return found[0]
-        return f'"{given}" is not one of its machines: {_names(machines, given)}; start with one of these, or add it'
+        return (
+            f'"{given}" is not one of the listed hosts: {_names(machines, given)}; use one of these names, or '
+            "add the host to the file"
+        )
     names = [name for name in own() if name]
     found = next(filter(None, (_named(machines, name) for name in names)), [])
     found = found or [machine for machine in machines if is_own(machine.address)]
     if len(found) == 1:
         return found[0]
-    this = f"this machine, {names[0]}," if names else "this machine"
-    cause = f"{this} is {'several' if found else 'none'} of its machines"
-    return f"{cause}: {_names(found or machines, names[0] if names else '')}; say with -hostname which one it is"
+    this = f"this host ({names[0]})" if names else "this host"
+    cause = f"{this} matches {'several' if found else 'none'} of the listed hosts"
+    return f"{cause}: {_names(found or machines, names[0] if names else '')}; select its entry with -hostname"
 
 
 def _named(machines: Sequence[Machine], name: str) -> list[Machine]:

@@ -77,7 +77,9 @@ class _Reader:
             if isinstance(table, dict):
                 self._read_machines(word, table)
             else:
-                self._problem((TOP, None, word), f"{word}: not a table; write [machines.NAME] above the keys of each")
+                self._problem(
+                    (TOP, None, word), f"{word}: not a table; write [machines.NAME] above the keys of each host"
+                )
         self._read_secret()
         further = content.pop(_SETTINGS, {})
         if not isinstance(further, dict):
@@ -90,7 +92,9 @@ class _Reader:
         read_settings(source, self._found.name, lines, content, RANK_CLUSTER_FILE)
         read_settings(source, self._found.name, lines, further, RANK_CLUSTER_FILE)
         if _HOSTNAME in source.given:
-            self._problem(_HOSTNAME, "hostname: each machine has its own; write address below [machines.NAME]")
+            self._problem(
+                _HOSTNAME, "hostname: cannot be shared by all hosts; set address under [machines.NAME] instead"
+            )
         if not source.problems:
             self._check_machines()
 
@@ -106,7 +110,7 @@ class _Reader:
     def _read_secret(self) -> None:
         secret, path = (self._content.pop(key, "") for key in (_SECRET.key, _SECRET_FILE))
         if secret and path:
-            self._problem((TOP, None, _SECRET.key), "secret and secret-file both stand here; remove one of them")
+            self._problem((TOP, None, _SECRET.key), "secret and secret-file are both set; remove one of them")
         try:
             self._found.secret = str(parse_value(_SECRET, secret)).strip()
         except ValueError as error:
@@ -120,13 +124,17 @@ class _Reader:
         machines = self._found.machines
         founders = [machine.name for machine in machines if machine.founds]
         if not machines:
-            self._problem((TOP, None, ""), "no machines; write [machines.NAME] for each, with the name of the machine")
+            self._problem(
+                (TOP, None, ""),
+                "no hosts are listed; add a [machines.NAME] section for each host, where NAME is its host name",
+            )
         elif not any(machine.votes for machine in machines):
-            self._problem((TOP, None, ""), 'no machine votes on the metadata; give roles = ["meta", "data"] to three')
+            self._problem((TOP, None, ""), 'no host has the meta role; set roles = ["meta", "data"] on three hosts')
         if len(founders) > 1:
             self._problem(
                 self._key_of(founders[1], "master"),
-                f"{' and '.join(founders)} are both master, but one machine founds the cluster; leave it at one",
+                f"{' and '.join(founders)} are both master, but only one host can bootstrap the cluster; set "
+                "master on one host only",
             )
         taken: dict[str, str] = {}
         for machine in machines:

@@ -17,7 +17,7 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
         string(
             "zone",
             "",
-            "Rack, room or data centre of this node: replicas of a shard lie in different ones. Empty: none.",
+            "Rack, room or data centre of this node. A shard's replicas are placed in different zones. Empty: no zone.",
         ),
     ]
     encryption: Annotated[
@@ -25,8 +25,9 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
         choice(
             "encryption",
             "auto",
-            "Encrypt the connections that this node opens to others. auto: beyond loopback, but to nodes of version "
-            "0.1.0, which do not know it. always: never without it. never: connections of others are still taken.",
+            "When to encrypt outgoing connections to other nodes. auto: except over loopback and to nodes of "
+            "version 0.1.0, which do not support it. always: never connect unencrypted. never: do not encrypt, "
+            "but still accept encrypted connections.",
             *("auto", "always", "never"),
         ),
     ]
@@ -35,8 +36,9 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
         file(
             "encryption-certificate",
             "",
-            "PEM file with this node's chain, and the private key where no key file is given; it names the host that "
-            "others reach this node by. Empty: certificates that follow from the cluster secret.",
+            "PEM file with this node's certificate chain, and its private key unless encryption-private-key is "
+            "set. The certificate must list the node's advertised host. Empty: derive certificates from the "
+            "cluster secret.",
         ),
     ]
     encryption_private_key: Annotated[
@@ -47,7 +49,8 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
         file(
             "encryption-authority",
             "",
-            "PEM file with the authority that signs the nodes' certificates; empty: one that this machine trusts.",
+            "PEM file with the certificate authority that signs the nodes' certificates. Empty: use the system "
+            "trust store.",
         ),
     ]
     write_timeout_s: Annotated[
@@ -58,14 +61,16 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
         float, duration("shard-writer-timeout", "5s", "How long a write to one remote replica may take.")
     ]
     shard_mapper_timeout_s: Annotated[
-        float, duration("shard-mapper-timeout", "5s", "How long a remote shard may stay silent during a query.")
+        float,
+        duration("shard-mapper-timeout", "5s", "How long a query waits without receiving data from a remote shard."),
     ]
     max_remote_write_connections: Annotated[
         int,
         integer(
             "max-remote-write-connections",
             16,
-            "Connections to each node that carry writes; each has one request at a time, and further requests wait.",
+            "Maximum write connections to each peer. Each connection carries one request at a time; additional "
+            "requests wait.",
             least=1,
             most=1000,
         ),
@@ -75,7 +80,7 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
         integer(
             "max-concurrent-queries",
             0,
-            "Queries this node answers at once; a further one is refused. 0: no limit.",
+            "Maximum concurrent queries on this node; additional queries are rejected. 0: no limit.",
             least=0,
             most=1_000_000,
             unit="queries",
@@ -87,18 +92,18 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
         duration(
             "restore-grace",
             "30m",
-            "Time after which the shards of a data node that is down are copied to other nodes. 0s: never.",
+            "How long a data node may be down before its shards are re-replicated to other nodes. 0s: never.",
             least="0s",
         ),
     ]
     query_timeout_s: Annotated[
         float,
-        duration("query-timeout", "0s", "A query that takes longer is ended. 0s: no limit.", least="0s"),
+        duration("query-timeout", "0s", "Cancel queries that run longer than this. 0s: no limit.", least="0s"),
         RELOADED,
     ]
     log_queries_after_s: Annotated[
         float,
-        duration("log-queries-after", "0s", "A query that takes longer is logged. 0s: none is.", least="0s"),
+        duration("log-queries-after", "0s", "Log queries that run longer than this. 0s: disabled.", least="0s"),
         RELOADED,
     ]
     max_select_point: Annotated[
@@ -106,7 +111,8 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
         integer(
             "max-select-point",
             0,
-            "Values one SELECT may read on its coordinator, and in each request to another node. 0: no limit.",
+            "Maximum values that one SELECT may read on its coordinator, and in each request to another node. 0: "
+            "no limit.",
             least=0,
             most=1_000_000_000_000,
             unit="values",
@@ -118,7 +124,7 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
         integer(
             "max-select-series",
             0,
-            "Series of a measurement one SELECT may choose in a shard. 0: no limit.",
+            "Maximum series that one SELECT may match per measurement and shard. 0: no limit.",
             least=0,
             most=1_000_000_000,
             unit="series",
@@ -130,7 +136,8 @@ class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
         integer(
             "max-select-buckets",
             0,
-            "GROUP BY time buckets of one SELECT; without a lower bound it reads as many of the last. 0: no limit.",
+            "Maximum GROUP BY time buckets in one SELECT. A query without a lower time bound reads this many of "
+            "the latest buckets. 0: no limit.",
             least=0,
             most=1_000_000_000,
             unit="buckets",

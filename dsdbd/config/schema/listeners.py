@@ -25,13 +25,15 @@ _API_ADDRESS = (
     'Address of the API. A new package installation listens on loopback only. With ":8088" or the host name, other '
     "hosts can connect, and can read and drop everything while auth-enabled is false."
 )
-PEM = "PEM file with the certificate chain, and the private key where no key file is given."
+PEM = "PEM file with the certificate chain, and the private key unless a separate key file is set."
 
-_BATCH_SIZE = integer("batch-size", 5000, "Points that are written at once.", least=1, most=1_000_000, unit="points")
-_BATCH_PENDING = integer("batch-pending", 10, "Batches that may wait.", least=1, most=10_000, unit="batches")
-_BATCH_TIMEOUT = duration("batch-timeout", "1s", "A batch that is not full is written after this long.")
-_RETENTION_POLICY = string("retention-policy", "", "Retention policy for the points; empty: the database's default.")
-_READ_BUFFER = size("read-buffer", 0, "Receive buffer of the socket; 0: the system's.", most=1 << 30)
+_BATCH_SIZE = integer("batch-size", 5000, "Number of points per write batch.", least=1, most=1_000_000, unit="points")
+_BATCH_PENDING = integer(
+    "batch-pending", 10, "Maximum number of batches waiting to be written.", least=1, most=10_000, unit="batches"
+)
+_BATCH_TIMEOUT = duration("batch-timeout", "1s", "Write a batch after this long even if it is not full.")
+_RETENTION_POLICY = string("retention-policy", "", "Retention policy to write to. Empty: the database's default.")
+_READ_BUFFER = size("read-buffer", 0, "Socket receive buffer size. 0: the system default.", most=1 << 30)
 _ENABLED = boolean("enabled", False, "Listen.")
 
 
@@ -39,20 +41,23 @@ class AdminConfig(msgspec.Struct, frozen=True, kw_only=True):
     """``[admin]``: an additional address for the web UI and the HTTP API."""
 
     enabled: Annotated[
-        bool, boolean("enabled", True, "Serve the API, with its page, there, too; not while [http] enabled is false.")
+        bool,
+        boolean(
+            "enabled", True, "Also serve the web UI and the API at this section's address. Requires [http] enabled."
+        ),
     ]
     bind_address: Annotated[
         str,
         address(
             "bind-address",
             ":8083",
-            "Address of the page; without a host on that of [http] bind-address, but for this machine only if "
-            "[http] has TLS and [admin] has not. A taken port is only a warning, also one that you chose. "
-            'port = 8083 means the same as ":8083".',
+            "Address of the web UI. The default host is the host of [http] bind-address, or localhost if [http] "
+            "uses TLS and [admin] does not. A port in use is only a warning, even if you set it. port = 8083 is "
+            'equivalent to ":8083".',
         ),
     ]
     https_enabled: Annotated[
-        bool, boolean("https-enabled", False, "Serve this address over TLS, whatever [http] https-enabled is.")
+        bool, boolean("https-enabled", False, "Serve this address over TLS, regardless of [http] https-enabled.")
     ]
     https_certificate: Annotated[
         Path | None,
@@ -70,32 +75,35 @@ class HttpConfig(msgspec.Struct, frozen=True, kw_only=True):
         address(
             "alias-bind-address",
             ":8086",
-            "Second address of the API, the port most clients try; without a host on that of bind-address. "
-            "A taken port is only a warning. Empty: off.",
+            "Second address of the API, on the port that InfluxDB clients use by default. The default host is "
+            "the host of bind-address. A port in use is only a warning. Empty: off.",
             optional=True,
         ),
     ]
-    auth_enabled: Annotated[bool, boolean("auth-enabled", False, "Ask for a user and check privileges."), RELOADED]
+    auth_enabled: Annotated[
+        bool, boolean("auth-enabled", False, "Require authentication and check privileges."), RELOADED
+    ]
     realm: Annotated[
-        str, string("realm", "InfluxDB", "Name that a browser shows when it asks for a password."), RELOADED
+        str, string("realm", "InfluxDB", "Realm that a browser shows when it prompts for a password."), RELOADED
     ]
     shared_secret: Annotated[
         str,
-        string("shared-secret", "", "Secret that bearer tokens are signed with; empty: no such tokens."),
+        string("shared-secret", "", "Secret used to verify bearer tokens. Empty: bearer tokens are disabled."),
         RELOADED,
     ]
     log_enabled: Annotated[bool, boolean("log-enabled", True, "Log every request.")]
     https_enabled: Annotated[bool, boolean("https-enabled", False, "Serve the API over TLS.")]
     https_certificate: Annotated[Path | None, file("https-certificate", "/etc/ssl/dsdb.pem", PEM)]
     https_private_key: Annotated[
-        Path | None, file("https-private-key", "", "PEM file with the private key; empty: in https-certificate.")
+        Path | None,
+        file("https-private-key", "", "PEM file with the private key. Empty: read the key from https-certificate."),
     ]
     max_body_size_bytes: Annotated[
         int,
         size(
             "max-body-size",
             MAX_WRITE_BODY_BYTES,
-            "Largest request body; a larger one is refused. 0: the most that is possible.",
+            "Maximum request body size; larger requests are rejected. 0: the highest supported limit.",
             least=1,
             most=1 << 30,
             zero_is_most=True,
@@ -107,7 +115,7 @@ class HttpConfig(msgspec.Struct, frozen=True, kw_only=True):
         integer(
             "max-row-limit",
             0,
-            "Rows of an answer that is not chunked; further rows are left out. 0: no limit.",
+            "Maximum rows in a non-chunked response; additional rows are omitted. 0: no limit.",
             least=0,
             most=1_000_000_000,
             unit="rows",
@@ -133,7 +141,7 @@ class GraphiteConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     enabled: Annotated[bool, _ENABLED]
     bind_address: Annotated[str, address("bind-address", ":2003", "Address to listen on.")]
-    database: Annotated[str, string("database", "graphite", "Database for the points.", optional=False)]
+    database: Annotated[str, string("database", "graphite", "Database to write to.", optional=False)]
     retention_policy: Annotated[str, _RETENTION_POLICY]
     protocol: Annotated[str, choice("protocol", "tcp", "Transport.", "tcp", "udp")]
     consistency_level: Annotated[
@@ -143,15 +151,19 @@ class GraphiteConfig(msgspec.Struct, frozen=True, kw_only=True):
     batch_pending: Annotated[int, _BATCH_PENDING]
     batch_timeout_s: Annotated[float, _BATCH_TIMEOUT]
     udp_read_buffer_bytes: Annotated[
-        int, size("udp-read-buffer", 0, "Receive buffer of a UDP socket; 0: the system's.", most=1 << 30)
+        int, size("udp-read-buffer", 0, "UDP socket receive buffer size. 0: the system default.", most=1 << 30)
     ]
     separator: Annotated[
-        str, string("separator", ".", "Joins the parts of a name that a template puts together.", optional=False)
+        str, string("separator", ".", "Separator between the name parts that a template joins.", optional=False)
     ]
-    tags: Annotated[tuple[str, ...], strings("tags", "Tags for every point, as key=value.")]
+    tags: Annotated[tuple[str, ...], strings("tags", "Tags to add to every point, as key=value.")]
     templates: Annotated[
         tuple[str, ...],
-        strings("templates", "How names become measurement, tags and field, each [filter] template [tag=value,…]."),
+        strings(
+            "templates",
+            "Templates that map metric names to a measurement, tags and a field. Each has the form [filter] "
+            "template [tag=value,…].",
+        ),
     ]
 
 
@@ -160,7 +172,7 @@ class CollectdConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     enabled: Annotated[bool, _ENABLED]
     bind_address: Annotated[str, address("bind-address", ":25826", "UDP address to listen on.")]
-    database: Annotated[str, string("database", "collectd", "Database for the points.", optional=False)]
+    database: Annotated[str, string("database", "collectd", "Database to write to.", optional=False)]
     retention_policy: Annotated[str, _RETENTION_POLICY]
     batch_size: Annotated[int, _BATCH_SIZE]
     batch_pending: Annotated[int, _BATCH_PENDING]
@@ -171,18 +183,18 @@ class CollectdConfig(msgspec.Struct, frozen=True, kw_only=True):
         file(
             "typesdb",
             "/usr/share/collectd/types.db",
-            "collectd's table of types, which names the values: a file, or a folder with several.",
+            "collectd's types database, which defines the value names: a file, or a directory of files.",
         ),
     ]
     security_level: Annotated[
-        str, choice("security-level", "none", "Least security of packets that are taken.", "none", "sign", "encrypt")
+        str, choice("security-level", "none", "Minimum security level of accepted packets.", "none", "sign", "encrypt")
     ]
     auth_file: Annotated[
         Path | None,
         file(
             "auth-file",
             "/etc/collectd/auth_file",
-            'Passwords of the senders, each on a line "user: password"; a changed file is read again.',
+            'File with one "user: password" line per sender. It is reloaded when it changes.',
         ),
     ]
     parse_multivalue_plugin: Annotated[
@@ -190,8 +202,8 @@ class CollectdConfig(msgspec.Struct, frozen=True, kw_only=True):
         choice(
             "parse-multivalue-plugin",
             "split",
-            "Values that were read together, such as three of load: split makes a point of each, join one point with a "
-            "field for each.",
+            "How to store multi-value samples, such as the three load averages. split writes one point per "
+            "value; join writes one point with a field per value.",
             "split",
             "join",
         ),
@@ -203,7 +215,7 @@ class OpentsdbConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     enabled: Annotated[bool, _ENABLED]
     bind_address: Annotated[str, address("bind-address", ":4242", "Address to listen on.")]
-    database: Annotated[str, string("database", "opentsdb", "Database for the points.", optional=False)]
+    database: Annotated[str, string("database", "opentsdb", "Database to write to.", optional=False)]
     retention_policy: Annotated[str, _RETENTION_POLICY]
     consistency_level: Annotated[
         str, choice("consistency-level", "one", "Consistency level of the writes.", *CONSISTENCY)
@@ -216,7 +228,8 @@ class OpentsdbConfig(msgspec.Struct, frozen=True, kw_only=True):
     tls_enabled: Annotated[bool, boolean("tls-enabled", False, "Listen with TLS.")]
     certificate: Annotated[Path | None, file("certificate", "/etc/ssl/dsdb.pem", PEM)]
     private_key: Annotated[
-        Path | None, file("private-key", "", "PEM file with the private key; empty: in certificate.")
+        Path | None,
+        file("private-key", "", "PEM file with the private key. Empty: read the key from the certificate file."),
     ]
 
 
@@ -225,7 +238,7 @@ class UdpConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     enabled: Annotated[bool, _ENABLED]
     bind_address: Annotated[str, address("bind-address", ":8089", "UDP address to listen on.")]
-    database: Annotated[str, string("database", "udp", "Database for the points.", optional=False)]
+    database: Annotated[str, string("database", "udp", "Database to write to.", optional=False)]
     retention_policy: Annotated[str, _RETENTION_POLICY]
     batch_size: Annotated[int, _BATCH_SIZE]
     batch_pending: Annotated[int, _BATCH_PENDING]
@@ -236,7 +249,7 @@ class UdpConfig(msgspec.Struct, frozen=True, kw_only=True):
         choice(
             "precision",
             "n",
-            "Unit of the times in the lines. Those of collectd are milliseconds.",
+            "Precision of the timestamps in the received lines. collectd sends milliseconds.",
             *("n", "ns", "u", "us", "µ", "ms", "s", "m", "h"),
         ),
     ]

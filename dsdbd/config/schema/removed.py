@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-_LOG = "[logging] level says what is logged"
-_PROFILES = "there are no pages with profiles"
+_LOG = "[logging] level controls what is logged"
+_PROFILES = "DSDB has no profiling endpoints"
 _OLD_ENGINE = "it belongs to an older storage engine"
 _INDEX = "the series index needs no tuning"
 _SERIES_LIMIT = "to limit the number of series, set [data] series-limit"
 _RESAMPLE = "RESAMPLE in the statement replaces it"
-_QUEUE = "a write that finds no room is refused and repeated by the client"
+_QUEUE = "writes are rejected when the node is at capacity, and the client retries them"
 _SOCKET = "the API listens on TCP only"
-_TLS = "TLS is version 1.2 or later, with the ciphers of the system"
-_FLUX = "there is no Flux; use InfluxQL"
+_TLS = "DSDB uses TLS 1.2 or later, with the system's ciphers"
+_FLUX = "Flux is not supported; use InfluxQL"
 _REPORTS = "there is no usage reporting"
 _NONE = "DSDB has no such setting"
 
@@ -26,7 +26,7 @@ WITHOUT_EFFECT: dict[str, dict[str, str]] = {
     | _all(_PROFILES, "pprof-enabled")
     | {
         "raft-promotion-enabled": "nodes with [meta] enabled vote as soon as they have caught up",
-        "lease-duration": "the leader of the metadata runs the jobs of the cluster",
+        "lease-duration": "the meta leader runs the cluster's background jobs",
     },
     "data": _all(_LOG, "wal-logging-enabled data-logging-enabled trace-logging-enabled")
     | _all(_OLD_ENGINE, "max-wal-size wal-flush-interval wal-partition-flush-delay wal-ready-series-size")
@@ -39,31 +39,37 @@ WITHOUT_EFFECT: dict[str, dict[str, str]] = {
     | _all(_INDEX, "series-id-set-cache-size series-id-set-cache-max-size series-id-set-cache-target-hit-rate")
     | _all(_INDEX, "series-id-set-cache-shrink-conservatism series-file-max-concurrent-snapshot-compactions")
     | _all(_NONE, "ingress-metric-by-measurement-enabled ingress-metric-by-login-enabled strict-error-handling")
-    | {"wal-fsync-delay": "a write is on the disk when it is answered", "validate-keys": "keys are always checked"},
+    | {
+        "wal-fsync-delay": "a write is always synced to disk before it is acknowledged",
+        "validate-keys": "keys are always checked",
+    },
     "cluster": {
         "force-remote-mapping": "local shards are always read locally",
     }
     | _all(_LOG, "log-timedout-queries termination-query-log"),
     "subscriber": _all(_NONE, "certificate private-key insecure-certificate")
-    | {"root-ca": "ca-certs names the accepted authorities", "total-buffer-bytes": "write-buffer-size is the limit"},
+    | {
+        "root-ca": "ca-certs sets the trusted certificate authorities",
+        "total-buffer-bytes": "write-buffer-size is the limit",
+    },
     "http": _all(_PROFILES, "pprof-enabled pprof-auth-enabled debug-pprof-enabled")
     | _all(_FLUX, "flux-enabled flux-log-enabled flux-testing")
     | _all(_SOCKET, "unix-socket-enabled unix-socket-permissions unix-socket-group bind-socket")
     | _all(_QUEUE, "max-concurrent-write-limit max-enqueued-write-limit enqueued-write-timeout")
     | _all("DSDB writes one log", "access-log-path access-log-status-filters suppress-write-log")
-    | _all("clients are not asked for a certificate", "https-client-auth-type https-client-ca")
+    | _all("client certificates are not supported", "https-client-auth-type https-client-ca")
     | _all(_NONE, "user-query-bytes-enabled user-write-bytes-enabled ping-auth-enabled https-insecure-certificate")
     | {
-        "headers": "answers have no headers of your own",
+        "headers": "custom response headers are not supported",
         "json-write-enabled": "points are written as line protocol only",
-        "prom-read-auth-enabled": "auth-enabled counts for every route",
+        "prom-read-auth-enabled": "auth-enabled applies to every endpoint",
         "write-tracing": "the bodies of writes are not logged",
     },
-    "graphite": _all("templates take its place", "name-separator name-schema ignore-unnamed name-position"),
-    "opentsdb": _all("clients are not asked for a certificate", "insecure-certificate client-auth-type client-ca")
-    | {"log-point-errors": "refused points are counted, and logged once a minute with an example"},
+    "graphite": _all("templates replace it", "name-separator name-schema ignore-unnamed name-position"),
+    "opentsdb": _all("client certificates are not supported", "insecure-certificate client-auth-type client-ca")
+    | {"log-point-errors": "rejected points are counted, and logged once a minute with an example"},
     "udp": _all(_NONE, "writers") | {"udp-payload-size": "datagrams of every size are read"},
-    "logging": _all("DSDB_LOG_FORMAT in the environment chooses the form", "format suppress-logo"),
+    "logging": _all("the environment variable DSDB_LOG_FORMAT selects the log format", "format suppress-logo"),
     "continuous_queries": _all(_RESAMPLE, "recompute-previous-n recompute-no-older-than")
     | _all(_RESAMPLE, "compute-runs-per-interval compute-no-more-than"),
 }

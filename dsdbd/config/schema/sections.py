@@ -52,13 +52,13 @@ class MetaConfig(msgspec.Struct, frozen=True, kw_only=True):
     ]
     hostname: Annotated[
         str,
-        host("hostname", "localhost", "Older name of the top level hostname; localhost counts as not set."),
+        host("hostname", "localhost", "Older name for the top-level hostname. localhost is treated as unset."),
     ]
     bind_address: Annotated[
-        str, address("bind-address", ":8088", "Node-to-node address; another name for the top level bind-address.")
+        str, address("bind-address", ":8088", "Node-to-node address; an alias for the top-level bind-address.")
     ]
     http_bind_address: Annotated[
-        str, address("http-bind-address", ":8091", "Address where nodes join and follow the metadata.")
+        str, address("http-bind-address", ":8091", "Address for join requests and for nodes that follow the metadata.")
     ]
     https_enabled: Annotated[bool, boolean("https-enabled", False, "Serve http-bind-address over TLS.")]
     https_certificate: Annotated[Path | None, file("https-certificate", "", PEM)]
@@ -67,20 +67,20 @@ class MetaConfig(msgspec.Struct, frozen=True, kw_only=True):
         file(
             "cluster-secret-file",
             "",
-            "File with the secret all nodes share; empty: cluster.secret in dir, which the first node makes itself, on "
-            "loopback only where clients need a user.",
+            "File with the secret that all nodes share. Empty: use cluster.secret in dir, which the first node "
+            "generates. A loopback-only node generates it only if authentication is enabled.",
         ),
     ]
     retention_autocreate: Annotated[
-        bool, boolean("retention-autocreate", True, "A new database gets the retention policy autogen.")
+        bool, boolean("retention-autocreate", True, "Create the retention policy autogen for each new database.")
     ]
     retention_autocreate_max_replicas: Annotated[
         int,
         integer(
             "retention-autocreate-max-replicas",
             3,
-            "Most replicas of a policy without REPLICATION, which has one on each data node, also on nodes that join "
-            "later. 0: no limit.",
+            "Maximum replication factor of a retention policy created without REPLICATION. Up to this limit, it "
+            "has a replica on every data node, including nodes that join later. 0: no limit.",
             least=0,
             most=1000,
             unit="copies",
@@ -88,25 +88,32 @@ class MetaConfig(msgspec.Struct, frozen=True, kw_only=True):
     ]
     replace_voter_after_s: Annotated[
         float,
-        duration("replace-voter-after", "1m", "A meta node that is away for so long gives its vote to another one."),
+        duration(
+            "replace-voter-after", "1m", "How long a voter may be down before another meta node replaces it as a voter."
+        ),
     ]
     election_timeout_s: Annotated[
         float,
-        duration("election-timeout", "1s", "Shortest wait without a leader before an election.", most="1m"),
+        duration("election-timeout", "1s", "Minimum time without a leader before an election starts.", most="1m"),
     ]
     heartbeat_timeout_s: Annotated[
-        float, duration("heartbeat-timeout", "1s", "Used as election-timeout if it is longer.", most="1m")
+        float, duration("heartbeat-timeout", "1s", "Used instead of election-timeout if it is longer.", most="1m")
     ]
     leader_lease_timeout_s: Annotated[
         float,
-        duration("leader-lease-timeout", "500ms", "A leader without a majority for this long steps down.", most="1m"),
+        duration(
+            "leader-lease-timeout",
+            "500ms",
+            "A leader steps down if it cannot reach a majority for this long.",
+            most="1m",
+        ),
     ]
     commit_timeout_s: Annotated[
         float,
         duration(
             "commit-timeout",
             "50ms",
-            "Longest pause between two messages of a leader; a tenth of election-timeout if that is longer.",
+            "Maximum interval between messages from the leader. A tenth of election-timeout is used if that is longer.",
             most="10s",
         ),
     ]
@@ -116,22 +123,26 @@ class MetaConfig(msgspec.Struct, frozen=True, kw_only=True):
 class DataConfig(msgspec.Struct, frozen=True, kw_only=True):
     """``[data]``: storage of points on this node."""
 
-    enabled: Annotated[bool, boolean("enabled", True, "This node stores points.")]
+    enabled: Annotated[bool, boolean("enabled", True, "Store points on this node.")]
     dir: Annotated[Path, directory("dir", "{base}/data", "Directory with the shards, by database.")]
     wal_dir: Annotated[Path, directory("wal-dir", "{base}/wal", "Directory with the write-ahead log.")]
     query_log_enabled: Annotated[
-        bool, boolean("query-log-enabled", True, "Log every statement, passwords removed."), RELOADED
+        bool, boolean("query-log-enabled", True, "Log every statement, with passwords redacted."), RELOADED
     ]
     max_memory_bytes: Annotated[
         int,
-        size("max-memory", 0, "Memory budget of the node, with its SQL workers. 0: cgroup limit or physical memory."),
+        size(
+            "max-memory",
+            0,
+            "Memory budget of the node, including its SQL workers. 0: the cgroup limit or physical memory.",
+        ),
     ]
     series_limit: Annotated[
         int,
         integer(
             "series-limit",
             0,
-            "Series of one database on this node, above which points of new series are rejected. 0: no limit.",
+            "Maximum series per database on this node; points for additional series are rejected. 0: no limit.",
             least=0,
             most=(1 << 31) - 1,
         ),
@@ -142,14 +153,20 @@ class DataConfig(msgspec.Struct, frozen=True, kw_only=True):
         size(
             "cache-max-memory-size",
             524_288_000,
-            "Unflushed points at which writes are rejected, within the memory budget. 0: only the budget applies.",
+            "Size of unflushed data at which writes are rejected, capped by the memory budget. 0: only the "
+            "budget applies.",
             least=1,
             zero_is_most=True,
         ),
     ]
     cache_snapshot_memory_size_bytes: Annotated[
         int,
-        size("cache-snapshot-memory-size", 26_214_400, "Unflushed points of one shard that start a flush.", least=1),
+        size(
+            "cache-snapshot-memory-size",
+            26_214_400,
+            "Size of unflushed data in one shard that triggers a flush.",
+            least=1,
+        ),
     ]
     cache_snapshot_write_cold_duration_s: Annotated[
         float, duration("cache-snapshot-write-cold-duration", "1h", "A shard without writes for this long is flushed.")
@@ -163,7 +180,7 @@ class DataConfig(msgspec.Struct, frozen=True, kw_only=True):
         integer(
             "compact-min-file-count",
             8,
-            "Files of a measurement in a shard, of similar size, that are compacted into one.",
+            "Number of similarly sized files, per measurement and shard, that are compacted into one file.",
             least=2,
             most=1000,
         ),
@@ -173,7 +190,7 @@ class DataConfig(msgspec.Struct, frozen=True, kw_only=True):
         size(
             "compact-throughput",
             33_554_432,
-            "Decoded bytes that compactions of this node write a second. 0: no limit.",
+            "Maximum uncompressed data that compactions on this node write per second. 0: no limit.",
             least=1,
             zero_is_most=True,
         ),
@@ -183,7 +200,8 @@ class DataConfig(msgspec.Struct, frozen=True, kw_only=True):
         size(
             "reserve",
             1 << 30,
-            "Free space, at most a twentieth of the disk, below which writes are refused: deleting needs space.",
+            "Writes are rejected below this much free disk space, because deletes also need space. Capped at 5% "
+            "of the disk.",
             least=16 << 20,
         ),
     ]
@@ -192,7 +210,7 @@ class DataConfig(msgspec.Struct, frozen=True, kw_only=True):
         duration(
             "keep-dropped",
             "24h",
-            "Time in which UNDROP can restore a dropped database, policy or shard. 0s: never.",
+            "How long UNDROP can restore a dropped database, retention policy or shard. 0s: disabled.",
             least="0s",
         ),
     ]
@@ -201,7 +219,7 @@ class DataConfig(msgspec.Struct, frozen=True, kw_only=True):
         size(
             "read-cache-size",
             1 << 30,
-            "Decoded columns that are cached for queries, within the memory budget.",
+            "Size of the cache of decoded columns for queries, capped by the memory budget.",
         ),
     ]
 
@@ -210,25 +228,29 @@ class RetentionConfig(msgspec.Struct, frozen=True, kw_only=True):
     """``[retention]``: deletion of expired points."""
 
     enabled: Annotated[bool, boolean("enabled", True, "Delete expired shards.")]
-    check_interval_s: Annotated[float, duration("check-interval", "30m", "Pause between two checks.", least="1s")]
+    check_interval_s: Annotated[float, duration("check-interval", "30m", "Interval between checks.", least="1s")]
 
 
 class ShardPrecreationConfig(msgspec.Struct, frozen=True, kw_only=True):
     """``[shard-precreation]``: creation of the next shard group before its first write."""
 
     enabled: Annotated[bool, boolean("enabled", True, "Create shard groups ahead of time.")]
-    check_interval_s: Annotated[float, duration("check-interval", "10m", "Pause between two checks.", least="1s")]
+    check_interval_s: Annotated[float, duration("check-interval", "10m", "Interval between checks.", least="1s")]
     advance_period_s: Annotated[
-        float, duration("advance-period", "30m", "How long before its start a shard group is created.", least="1s")
+        float, duration("advance-period", "30m", "How long before its start time a shard group is created.", least="1s")
     ]
 
 
 class MonitorConfig(msgspec.Struct, frozen=True, kw_only=True):
     """``[monitor]``: statistics that each node stores about itself."""
 
-    store_enabled: Annotated[bool, boolean("store-enabled", True, "Store the figures of this node, to be queried.")]
-    store_database: Annotated[str, string("store-database", "_internal", "Database for them, created when missing.")]
-    store_interval_s: Annotated[float, duration("store-interval", "10s", "How often they are stored.", least="1s")]
+    store_enabled: Annotated[bool, boolean("store-enabled", True, "Store this node's statistics in a database.")]
+    store_database: Annotated[
+        str, string("store-database", "_internal", "Database for the statistics. It is created if it does not exist.")
+    ]
+    store_interval_s: Annotated[
+        float, duration("store-interval", "10s", "Interval at which the statistics are stored.", least="1s")
+    ]
 
 
 class SubscriberConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -236,18 +258,24 @@ class SubscriberConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     enabled: Annotated[bool, boolean("enabled", True, "Send points to subscriptions.")]
     http_timeout_s: Annotated[
-        float, duration("http-timeout", "30s", "How long a destination may take for one request.", least="100ms")
+        float, duration("http-timeout", "30s", "Timeout for one HTTP request to a destination.", least="100ms")
     ]
     insecure_skip_verify: Annotated[
-        bool, boolean("insecure-skip-verify", False, "Accept any certificate of an https destination.")
+        bool, boolean("insecure-skip-verify", False, "Do not verify the certificates of HTTPS destinations.")
     ]
     ca_certs: Annotated[
-        Path | None, file("ca-certs", "", "PEM file with the accepted certificate authorities; empty: the system's.")
+        Path | None,
+        file("ca-certs", "", "PEM file with the trusted certificate authorities. Empty: use the system trust store."),
     ]
     write_concurrency: Annotated[
         int,
         integer(
-            "write-concurrency", 40, "Concurrent requests to one destination.", least=1, most=1000, unit="requests"
+            "write-concurrency",
+            40,
+            "Maximum concurrent requests to each destination.",
+            least=1,
+            most=1000,
+            unit="requests",
         ),
     ]
     write_buffer_size: Annotated[
@@ -255,7 +283,7 @@ class SubscriberConfig(msgspec.Struct, frozen=True, kw_only=True):
         integer(
             "write-buffer-size",
             1000,
-            "Writes that wait for one destination; beyond it the oldest is dropped.",
+            "Maximum queued writes per destination. When the queue is full, the oldest write is dropped.",
             least=1,
             most=1_000_000,
             unit="writes",
@@ -269,11 +297,11 @@ class ContinuousQueriesConfig(msgspec.Struct, frozen=True, kw_only=True):
     enabled: Annotated[bool, boolean("enabled", True, "Run continuous queries.")]
     log_enabled: Annotated[bool, boolean("log-enabled", True, "Log every run.")]
     run_interval_s: Annotated[
-        float, duration("run-interval", "1s", "Pause between two checks for due queries.", least="100ms")
+        float, duration("run-interval", "1s", "Interval between checks for queries that are due.", least="100ms")
     ]
     query_stats_enabled: Annotated[
         bool,
-        boolean("query-stats-enabled", False, "Write a point cq_query about every run into [monitor] store-database."),
+        boolean("query-stats-enabled", False, "Write a cq_query point for every run to [monitor] store-database."),
     ]
 
 
@@ -285,7 +313,7 @@ class LoggingConfig(msgspec.Struct, frozen=True, kw_only=True):
         choice(
             "level",
             "info",
-            "Least important lines that are logged; the variable DSDB_LOG_LEVEL overrides it.",
+            "Minimum level of logged messages. The variable DSDB_LOG_LEVEL overrides it.",
             *_LOG_LEVELS,
         ),
         RELOADED,
@@ -300,27 +328,36 @@ class BackupConfig(msgspec.Struct, frozen=True, kw_only=True):
         string(
             "destination",
             "",
-            "Directory, or s3://BUCKET/PATH, that this node may write backups to; empty: it takes none.",
+            "Directory or s3://BUCKET/PATH that this node may write backups to. Empty: this node takes no backups.",
         ),
     ]
     interval_s: Annotated[
-        float, duration("interval", "24h", "From the begin of a good backup to that of the next.", least="1s")
+        float,
+        duration(
+            "interval", "24h", "Time from the start of a successful backup to the start of the next backup.", least="1s"
+        ),
     ]
     quick_interval_s: Annotated[
         float,
         duration(
-            "quick-interval", "0s", "The same for quick backups between these, for `dsdb restore -at`.", least="0s"
+            "quick-interval",
+            "0s",
+            "Interval of the quick backups taken between regular backups, for `dsdb restore -at`. 0s: disabled.",
+            least="0s",
         ),
     ]
     keep: Annotated[
-        int, integer("keep", 7, "Backups that stay, quick ones not counted.", least=1, most=100_000, unit="backups")
+        int,
+        integer(
+            "keep", 7, "Number of backups to keep, not counting quick backups.", least=1, most=100_000, unit="backups"
+        ),
     ]
     rate_bytes: Annotated[
         int,
         size(
             "rate",
             20_971_520,
-            "Limit of the copying; 0: no limit.",
+            "Maximum backup throughput. 0: no limit.",
             least=65_536,
             unit="bytes per second",
             zero_is_most=True,
@@ -352,18 +389,22 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
     """The complete configuration of a daemon."""
 
     bind_address: Annotated[
-        str, address("bind-address", ":8088", "Node-to-node address; may be the same as that of [http].")
+        str, address("bind-address", ":8088", "Node-to-node address. It may be the same as [http] bind-address.")
     ]
     hostname: Annotated[
-        str, host("hostname", "", "Name under which other nodes reach this one; empty: chosen automatically.")
+        str, host("hostname", "", "Host name that other nodes use to reach this node. Empty: chosen automatically.")
     ]
     join: Annotated[
         tuple[str, ...],
-        join_list("join", "Meta HTTP addresses (port 8091) of members to join, separated by commas."),
+        join_list("join", "Comma-separated meta HTTP addresses (port 8091) of existing members to join."),
     ]
     invitation: Annotated[
         str,
-        string("invitation", "", "What dsdb node invite prints: brings the cluster secret to a new node, once."),
+        string(
+            "invitation",
+            "",
+            "Single-use token from dsdb node invite, with which a new node obtains the cluster secret.",
+        ),
     ]
     meta: MetaConfig
     data: DataConfig

@@ -198,9 +198,9 @@ def _parse_text(setting: Setting, text: str) -> Value:
         case Kind.PATH:
             path = _printable(unquoted(text))
             if hidden := first_invisible(path):
-                raise ValueError(f"a character in the path that nobody sees, {hidden}; remove it")
+                raise ValueError(f"the path contains an invisible character, {hidden}; remove it")
             if re.match(r"\\|\w+:|%\w+%", path):
-                raise ValueError('not a path of this system; write it like "/var/lib/dsdb"')
+                raise ValueError('not a Unix path; use a path such as "/var/lib/dsdb"')
             return Path(path) if path else None
     return _parse_word(setting, _printable(unquoted(plain_text(text))))
 
@@ -236,7 +236,7 @@ def _choice(setting: Setting, word: str) -> str:
     if word.lower() in setting.choices:
         return word.lower()
     close = difflib.get_close_matches(word.lower(), setting.choices, 1)
-    meant = f'did you mean "{close[0]}"? the choice is' if close else "write one of"
+    meant = f'did you mean "{close[0]}"? valid values are' if close else "must be one of"
     raise ValueError(f"unknown value; {meant} {', '.join(map(quote, setting.choices))}")
 
 
@@ -253,7 +253,7 @@ def _list_in(text: str) -> list[object]:
 
 def _printable(text: str) -> str:
     if any(ord(character) < 32 or ord(character) == 127 for character in text):
-        raise ValueError("a control character in the text; remove it")
+        raise ValueError("the value contains a control character; remove it")
     return text
 
 
@@ -275,9 +275,9 @@ def _size(setting: Setting, raw: int | str) -> int:
 def _bounded(setting: Setting, number: Number) -> Number:
     low, high = setting.minimum, setting.maximum
     if low is not None and number < low:
-        raise ValueError(f"too small; the least is {_format_bound(setting, low)}")
+        raise ValueError(f"too small; the minimum is {_format_bound(setting, low)}")
     if high is not None and number > high:
-        raise ValueError(f"too large; the most is {_format_bound(setting, high)}")
+        raise ValueError(f"too large; the maximum is {_format_bound(setting, high)}")
     return number
 
 

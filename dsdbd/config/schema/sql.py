@@ -12,7 +12,7 @@ from dsdbd.config.schema.setting import RELOADED, address, boolean, choice, file
 class SqlConfig(msgspec.Struct, frozen=True, kw_only=True):
     """``[sql]``: SQL queries."""
 
-    enabled: Annotated[bool, boolean("enabled", True, "Answer SQL.")]
+    enabled: Annotated[bool, boolean("enabled", True, "Accept SQL queries.")]
     pgsql_bind_address: Annotated[
         str,
         address(
@@ -39,7 +39,7 @@ class SqlConfig(msgspec.Struct, frozen=True, kw_only=True):
         integer(
             "max-concurrent-queries",
             4,
-            "SQL statements that run at the same time on this node; further ones wait for their turn.",
+            "Maximum concurrent SQL statements on this node; additional statements are queued.",
             least=1,
             most=64,
             unit="queries",
@@ -50,8 +50,8 @@ class SqlConfig(msgspec.Struct, frozen=True, kw_only=True):
         size(
             "max-memory",
             1 << 30,
-            "Memory of all SQL statements together, within the memory budget; each may use an equal share. "
-            "A worker process that exceeds its share by 128 MB is killed.",
+            "Total memory for SQL statements, capped by the memory budget. Each statement may use an equal "
+            "share. A worker process that exceeds its share by 128 MB is killed.",
             least=64 << 20,
         ),
     ]
@@ -60,8 +60,8 @@ class SqlConfig(msgspec.Struct, frozen=True, kw_only=True):
         size(
             "max-temp-size",
             10 << 30,
-            "Disk space, beside the data, for large sorts and joins of all SQL statements together, at most half of "
-            "what is free. 0: none.",
+            "Total temporary disk space, next to the data, for large SQL sorts and joins. Capped at half of the "
+            "free space. 0: disabled.",
         ),
     ]
     functions_file: Annotated[
@@ -69,8 +69,8 @@ class SqlConfig(msgspec.Struct, frozen=True, kw_only=True):
         file(
             "functions-file",
             "",
-            "Python file with functions for SQL, which the node runs as its own user; empty: none. "
-            "A reload of the configuration reads it again.",
+            "Python file with user-defined SQL functions, which run as the daemon's user. Reloading the "
+            "configuration rereads the file. Empty: none.",
         ),
         RELOADED,
     ]
