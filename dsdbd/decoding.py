@@ -1,8 +1,8 @@
-"""Cached decoders of JSON and MessagePack by message type, created one at a time.
+"""Cached JSON and MessagePack decoders, one per message type. Decoders are created under a lock.
 
-msgspec analyses a type when a decoder for it is created. Two threads that do so at once for types with a common struct
-crash the process (msgspec 0.18 to 0.20, which lets other threads run while it evaluates annotations). A finished
-decoder may be used by any number of threads.
+msgspec analyses a type when it creates a decoder. The process crashes if two threads do this concurrently for types
+that share a struct, because msgspec 0.18 to 0.20 lets other threads run while it evaluates annotations. Once created, a
+decoder is thread-safe.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _Kind = TypeVar("_Kind")
 _making = threading.Lock()
 _json: dict[tuple[Any, bool], msgspec.json.Decoder[Any]] = {}
 _msgpack: dict[Any, msgspec.msgpack.Decoder[Any]] = {}
-# Bounded by the number of types in the source.
+# The caches are bounded by the number of message types in the source code.
 
 
 @overload
@@ -25,7 +25,7 @@ def json_decoder(kind: type[_Kind], *, strict: bool = True) -> msgspec.json.Deco
 @overload
 def json_decoder(kind: UnionType, *, strict: bool = True) -> msgspec.json.Decoder[Any]: ...
 def json_decoder(kind: Any, *, strict: bool = True) -> msgspec.json.Decoder[Any]:
-    """The cached decoder of JSON texts of a type; ``strict``: whether it refuses numbers written as text."""
+    """Return the cached JSON decoder for a type. If ``strict`` is True, it rejects numbers given as strings."""
     found = _json.get((kind, strict))
     if found is None:
         with _making:
@@ -38,7 +38,7 @@ def msgpack_decoder(kind: type[_Kind]) -> msgspec.msgpack.Decoder[_Kind]: ...
 @overload
 def msgpack_decoder(kind: UnionType) -> msgspec.msgpack.Decoder[Any]: ...
 def msgpack_decoder(kind: Any) -> msgspec.msgpack.Decoder[Any]:
-    """The cached decoder of MessagePack of a type."""
+    """Return the cached MessagePack decoder for a type."""
     found = _msgpack.get(kind)
     if found is None:
         with _making:
@@ -47,10 +47,10 @@ def msgpack_decoder(kind: Any) -> msgspec.msgpack.Decoder[Any]:
 
 
 def decode_json(data: bytes | str, kind: type[_Kind]) -> _Kind:
-    """Decode a JSON text as a value of a type; raises msgspec.MsgspecError or UnicodeDecodeError for anything else."""
+    """Decode JSON as the given type. Raises msgspec.MsgspecError or UnicodeDecodeError for invalid input."""
     return json_decoder(kind).decode(data)
 
 
 def decode_msgpack(data: bytes, kind: type[_Kind]) -> _Kind:
-    """Decode MessagePack as a value of a type; raises msgspec.MsgspecError or UnicodeDecodeError for anything else."""
+    """Decode MessagePack as the given type. Raises msgspec.MsgspecError or UnicodeDecodeError for invalid input."""
     return msgpack_decoder(kind).decode(data)

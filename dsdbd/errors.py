@@ -1,20 +1,20 @@
-"""Exceptions of DSDB: each class has an HTTP status and a stable error code, or the exit code of the daemon.
+"""DSDB's exceptions. Each class has an HTTP status and a stable error code, or an exit code for the daemon.
 
 ::
 
     DSDBError                     500 internal
     ├── RequestError              400 invalid_request       the client must change the request
     │   ├── QueryParseError       400 parse_error
-    │   ├── UnparsablePoints      400 unparsable_points     no line of the body could be read
-    │   ├── PartialWrite          400 partial_write         valid points are stored, invalid ones are named
+    │   ├── UnparsablePoints      400 unparsable_points     no line of the body could be parsed
+    │   ├── PartialWrite          400 partial_write         valid points are stored, invalid points are listed
     │   ├── FieldTypeConflict     400 field_type_conflict
-    │   ├── NotFound              404 not_found             database, policy, shard, node …
+    │   ├── NotFound              404 not_found             database, retention policy, shard, node …
     │   ├── BodyTooLarge          413 body_too_large
     │   ├── UnsupportedFormat     415 unsupported_format
     │   ├── Unauthenticated       401 unauthenticated
     │   └── Forbidden             403 forbidden
-    ├── MetaRefused               400 meta_refused          the metadata state machine refused a command
-    ├── MembershipRefused         409 membership_refused    join, leave or drop of a node was refused
+    ├── MetaRefused               400 meta_refused          the metadata state machine rejected a command
+    ├── MembershipRefused         409 membership_refused    a node's join, leave or drop was rejected
     │   ├── ForeignCluster        409 foreign_cluster
     │   ├── SecretRefused         403 secret_refused
     │   └── NodeRemoved           410 node_removed
@@ -26,11 +26,11 @@
     │   │   └── CopyBehind        503 copy_behind
     │   ├── DiskFull              503 disk_full
     │   └── Overloaded            503 overloaded
-    ├── OutcomeUnknown            504 outcome_unknown       may be stored; repeating is harmless
+    ├── OutcomeUnknown            504 outcome_unknown       may have been stored; retrying is safe
     ├── CorruptData               500 corrupt_data
-    └── StartError                —   exit_code             the daemon cannot start; one sentence, no traceback
+    └── StartError                —   exit_code             the daemon cannot start; printed without a traceback
         ├── ConfigError               exit 2
-        ├── UsageError                exit 2                the command line cannot be understood
+        ├── UsageError                exit 2                invalid command line
         ├── StorageFull               exit 10
         ├── StorageCorrupt            exit 11
         ├── StorageFailed             exit 16               an I/O error, which may be temporary
@@ -39,7 +39,7 @@
         ├── AddressError              exit 14               port in use, name that does not resolve
         └── SecretError               exit 15               the cluster secret is missing or differs
 
-A message says what happened, to which object, why, and what to do.
+A message states what happened, to which object, why, and what to do.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class DSDBError(Exception):
 
     @property
     def message(self) -> str:
-        """The sentence shown to the user."""
+        """The error message shown to the user."""
         return str(self.args[0]) if self.args else self.code
 
 
@@ -70,25 +70,25 @@ class RequestError(DSDBError):
 
 
 class QueryParseError(RequestError):
-    """A statement is not InfluxQL; the message carries line and character."""
+    """A statement is not valid InfluxQL. The message includes the line and character position."""
 
     code = "parse_error"
 
 
 class UnparsablePoints(RequestError):
-    """No line of a write body could be read."""
+    """No line in the body of a write request could be parsed."""
 
     code = "unparsable_points"
 
 
 class PartialWrite(RequestError):
-    """Some points of a write were stored; the message names the rejected points with their reasons."""
+    """Only some points of a write were stored. The message lists the rejected points and the reasons."""
 
     code = "partial_write"
 
 
 class FieldTypeConflict(RequestError):
-    """A field of a write has another type than in the metadata."""
+    """A written field's type differs from the type recorded in the metadata."""
 
     code = "field_type_conflict"
 
@@ -105,14 +105,14 @@ TOO_LARGE = "Request Entity Too Large"
 
 
 class BodyTooLarge(RequestError):
-    """A request body is over its limit."""
+    """A request body exceeds its size limit."""
 
     http_status = 413
     code = "body_too_large"
 
 
 class UnsupportedFormat(RequestError):
-    """A request body has a format or an encoding that its route does not take."""
+    """The endpoint does not support the format or encoding of the request body."""
 
     http_status = 415
     code = "unsupported_format"
@@ -126,34 +126,34 @@ class Unauthenticated(RequestError):
 
 
 class Forbidden(RequestError):
-    """The user is authenticated and does not have the privilege."""
+    """The user is authenticated but does not have the required privilege."""
 
     http_status = 403
     code = "forbidden"
 
 
 class ReadOnly(Forbidden):
-    """The request allows reading only, and one of its statements changes something."""
+    """A read-only request contains a statement that modifies data or metadata."""
 
     code = "read_only"
 
 
 class MetaRefused(DSDBError):
-    """The metadata state machine refused a command; the state is unchanged."""
+    """The metadata state machine rejected a command. The state is unchanged."""
 
     http_status = 400
     code = "meta_refused"
 
 
 class MembershipRefused(DSDBError):
-    """The join, removal or replacement of a node was refused; the members of the cluster are unchanged."""
+    """A request to join, remove or replace a node was rejected. The cluster membership is unchanged."""
 
     http_status = 409
     code = "membership_refused"
 
 
 class ForeignCluster(MembershipRefused):
-    """A node-to-node request carries the id of another cluster."""
+    """A node-to-node request has the ID of a different cluster."""
 
     code = "foreign_cluster"
 
@@ -172,13 +172,13 @@ class SecretRefused(MembershipRefused):
     code = "secret_refused"
 
     def __init__(self, message: str, file: str = "") -> None:
-        """``file``: path of the secret, for a refused program on the same machine, which may be allowed to read it."""
+        """Create the error. ``file`` is the path of the secret, for a local client that may be able to read it."""
         super().__init__(message)
         self.file = file
 
 
 class NodeRemoved(MembershipRefused):
-    """The requesting node was removed from the cluster and is tombstoned."""
+    """The requesting node has been removed from the cluster."""
 
     http_status = 410
     code = "node_removed"
@@ -199,36 +199,36 @@ class NoLeader(Unavailable):
 
 
 class ShardUnavailable(Unavailable):
-    """No replica of a shard answers."""
+    """No replica of a shard is reachable."""
 
     code = "shard_unavailable"
 
 
 class NotOwner(ShardUnavailable):
-    """The node is not, or no longer, an owner of the shard; the sender's metadata are older."""
+    """The node is not, or is no longer, an owner of the shard. The sender's metadata is out of date."""
 
     code = "not_owner"
 
 
 class VersionBehind(ShardUnavailable):
-    """The version of a new batch is far below the newest version on the replica; the coordinator sends a newer one."""
+    """A new batch's version is far below the replica's newest version. The coordinator retries with a newer version."""
 
     code = "version_behind"
 
     def __init__(self, message: str, seen: int = 0) -> None:
-        """``seen``: the newest version on the replica."""
+        """Create the error. ``seen`` is the newest version on the replica."""
         super().__init__(message)
         self.seen = seen
 
 
 class CopyBehind(ShardUnavailable):
-    """The replica may be missing points; the coordinator must read from another one."""
+    """The replica may be missing points, so the coordinator must read from another replica."""
 
     code = "copy_behind"
 
 
 class DiskFull(Unavailable):
-    """The disk is full; writes resume by themselves when space returns."""
+    """The disk is full. Writes resume automatically when space is available."""
 
     code = "disk_full"
     retry_after_s = 5
@@ -241,41 +241,41 @@ class Overloaded(Unavailable):
 
 
 class OutcomeUnknown(DSDBError):
-    """The change may or may not have happened; repeating it is harmless."""
+    """The change may or may not have been applied. Retrying is safe."""
 
     http_status = 504
     code = "outcome_unknown"
 
 
 class CorruptData(DSDBError):
-    """Stored bytes fail their checksum; the message names file and offset."""
+    """Stored data failed its checksum. The message includes the file and the offset."""
 
     code = "corrupt_data"
 
 
 class StartError(DSDBError):
-    """The daemon cannot start, or must stop; printed as one sentence."""
+    """The daemon cannot start or must stop. The message is printed without a traceback."""
 
     exit_code: ClassVar[int] = 1
     code = "start"
 
 
 class ConfigError(StartError):
-    """The configuration has problems; the message lists all of them, one a line."""
+    """The configuration is invalid. The message lists every error, one per line."""
 
     exit_code = 2
     code = "config"
 
 
 class UsageError(StartError):
-    """The command line cannot be understood."""
+    """The command line is invalid."""
 
     exit_code = 2
     code = "usage"
 
 
 class StorageFull(StartError):
-    """A directory has no space for the files that a start writes."""
+    """There is not enough disk space for the files that are written at startup."""
 
     exit_code = 10
     code = "storage_full"
@@ -296,14 +296,14 @@ class StorageFailed(StartError):
 
 
 class IdentityError(StartError):
-    """The node's stored identity contradicts the cluster it meets."""
+    """The node's stored identity conflicts with the cluster that it contacted."""
 
     exit_code = 12
     code = "identity"
 
 
 class RemovedError(StartError):
-    """The cluster removed this node."""
+    """This node has been removed from the cluster."""
 
     exit_code = 13
     code = "removed"
@@ -317,7 +317,7 @@ class AddressError(StartError):
 
 
 class SecretError(StartError):
-    """The cluster secret is missing, unreadable or not the cluster's."""
+    """The cluster secret is missing or unreadable, or differs from the secret that the other nodes use."""
 
     exit_code = 15
     code = "secret"

@@ -1,300 +1,381 @@
-"""Fixed limits of the database, each with its reason. Limits that an operator may change are in the configuration."""
+"""Fixed limits, each with its rationale. Limits that an operator can change are in the configuration."""
 
 from __future__ import annotations
 
 # --- line protocol and points
 MAX_WRITE_BODY_BYTES = 25_000_000
-"""A larger write body is refused with 413 before it is read: the default of InfluxDB 1.x."""
+"""Default maximum size of a write body, as in InfluxDB 1.x. A larger body is rejected with 413 before it is read."""
 MAX_WRITE_BYTES_HELD = 256 << 20
-"""Bodies of write requests that one node holds at once, ten of the largest; a further one is refused with 503."""
+"""Total size of the write bodies that one node holds in memory. Additional writes are rejected with 503."""
 MAX_REPLICATION_BYTES_HELD = 256 << 20
-"""Encoded batches on their way to other replicas, those of answered requests included: a replica that hangs holds each
-for ``shard-writer-timeout``. Beyond it the replica counts as not reached."""
+"""Total size of the encoded batches in flight to other replicas, including batches of acknowledged writes.
+
+A stalled replica ties up each batch for ``shard-writer-timeout``. Above the limit, the replica is treated as
+unreachable.
+"""
 MAX_LINE_BYTES = 1 << 20
-"""A longer line of line protocol is refused: it is a mistake, and would fill every buffer of the write
-path."""
+"""Maximum length of one line of line protocol. A longer line is rejected, because it would fill the write buffers."""
 MAX_KEY_BYTES = 65_535
-"""Longest series key (measurement and tags), as in InfluxDB 1.x."""
+"""Maximum length of a series key (measurement and tags), as in InfluxDB 1.x."""
 MAX_KNOWN_LABELS_BYTES = 256 << 20
-"""Cached Prometheus label sets and their series keys, about 400,000. The memory budget can lower this limit. Labels
-that are not cached are converted on every scrape, which takes several times as long as storing the samples."""
+"""Size of the cache that maps Prometheus label sets to series keys, enough for about 400,000 series.
+
+The memory budget can lower this limit. Labels that are not cached are converted on every scrape, which takes several
+times as long as storing the samples.
+"""
 MAX_HISTOGRAM_BUCKETS = 1_000
-"""Buckets of a native histogram, each of which becomes a series; programs that count have 160 at most as they come."""
+"""Maximum buckets in a native histogram. Each becomes a series; client libraries default to at most 160."""
 MAX_NEW_KEY_BYTES = 64 << 20
-"""Series keys made for one request of Prometheus or OpenTelemetry: a few bytes of it may stand for long labels."""
+"""Total size of the series keys built for one Prometheus or OpenTelemetry request.
+
+A few bytes in such a request can expand to long labels.
+"""
 MAX_STRING_BYTES = 65_536
-"""Longest string field value, as InfluxDB 1.x documents it."""
+"""Maximum length of a string field value, as documented for InfluxDB 1.x."""
 MAX_REPORTED_LINES = 20
-"""A write error names at most this many bad lines, then counts the rest, so that the error stays readable."""
+"""Maximum invalid lines listed in a write error. The remaining lines are only counted, to keep the error readable."""
 MAX_FIELD_SETS_PER_WRITE = 100_000
-"""Different sets of fields, counted for each measurement, in one write body, and different sets of tag keys. Each may
-need a table of its own, which takes much longer than a line; a body with more is refused with 413 before anything is
-stored."""
+"""Maximum distinct field sets, counted per measurement, in one write body. The limit also applies to tag key sets.
+
+Each set may need its own table, which costs much more than a line. A body that exceeds the limit is rejected with 413
+before anything is stored.
+"""
 MAX_COLUMNS_PER_WRITE = 200_000
-"""Fields in all these sets together, and tag keys, likewise."""
+"""Maximum total number of fields in the distinct field sets of one write body. The limit also applies to tag keys."""
 
 # --- metadata
 MAX_COMMAND_BYTES = 256 << 10
-"""Largest metadata command: above it the Raft library takes a path whose end test is wrong."""
+"""Maximum size of a metadata command. Larger commands would trigger a faulty code path in the Raft library."""
 MAX_DROPPED_OBJECTS = 1_000
-"""Dropped databases, retention policies and shards that the metadata keep for UNDROP; beyond it the oldest expire
-early."""
+"""Maximum dropped databases, retention policies and shards kept for UNDROP. Above this, the oldest expire early."""
 MAX_DROPPED_OBJECT_ITEMS = 1_000_000
-"""Measurements, fields and shards in all of them, some tens of megabytes; beyond it the oldest expire early, too."""
+"""Maximum measurements, fields and shards in all objects kept for UNDROP, which take tens of megabytes.
+
+Above this, the oldest dropped objects expire early.
+"""
 MAX_RAFT_FRAME_BYTES = 64 << 20
-"""Largest message between two meta nodes; a snapshot travels in pieces far below it."""
+"""Maximum size of a message between meta nodes. Snapshots are sent in much smaller chunks."""
 MAX_RAFT_BUFFER_BYTES = 256 << 20
-"""Unsent bytes to one peer at which the connection is closed and opened again."""
+"""Maximum unsent data for one Raft peer. At this limit, the connection is closed and reopened."""
 MAX_RAFT_SNAPSHOT_BYTES = 256 << 20
 """Largest metadata snapshot, packed or unpacked: a hundred times the practical ceiling of 200,000 shard groups."""
 MAX_RAFT_JOURNAL_BYTES = 64 << 20
-"""Growth of the Raft journal since its last compaction that forces the next one, whatever the number of entries."""
+"""Growth of the Raft journal that forces a log compaction, regardless of the number of entries."""
 MAX_RAFT_PROPOSALS = 10_000
-"""Commands of one node waiting for their commit; a further one is refused at once."""
+"""Maximum metadata commands from one node that are waiting to commit. Additional commands are rejected immediately."""
 MAX_RAFT_HANDSHAKES = 64
-"""Raft connections that have not yet proved the cluster secret; further ones are closed at once."""
+"""Maximum Raft connections that have not yet authenticated. Additional connections are closed immediately."""
 MAX_RAFT_LEARNERS = 32
-"""Nodes replicated without a vote by one node; joining and leaving are brief, so more is a mistake."""
+"""Maximum non-voting learners that one node replicates to.
+
+Nodes are learners only briefly, while joining or leaving.
+"""
 MIN_METADATA_FREE_BYTES = 8 << 20
-"""Free space under which no database, shard group or field is created any more, so that they can still be dropped."""
+"""Free disk space required to create a database, shard group or field. The reserve ensures that drops still work."""
 MIN_RAFT_FREE_BYTES = 1 << 20
-"""Free space under which the Raft log takes no entry at all, so that votes and terms can still be written."""
+"""Free disk space required to append to the Raft log. The reserve ensures that votes and terms can still be written."""
 REQUEST_DEDUPE_ENTRIES = 10_000
-"""Results of recent commands in the replicated state, so that a repeated request is not applied twice."""
+"""Number of recent command results kept in the replicated state, so that a retried request is not applied twice."""
 REQUEST_DEDUPE_CHUNK_BYTES = 64 << 10
-"""Bytes of results at which one of the table's hundred chunks is closed: 7 MB, unless single results are larger."""
+"""Size at which a chunk of the request deduplication table is closed.
+
+The table's 100 chunks take about 7 MB, unless individual results are larger.
+"""
 MAX_TOMBSTONES = 1_000
 """Removed nodes remembered; far more than a cluster replaces while an old disk may still come back."""
 MAX_ZONE_CHARACTERS = 64
-"""Longest name of a zone: each node's is in the metadata, in messages and in a column of `dsdb node list`."""
+"""Maximum length of a zone name, which appears in the metadata, in messages and in `dsdb node list`."""
 MAX_PAUSE_S = 7 * 86_400.0
-"""Longest pause of a node for maintenance: as long as others keep hints for it by default."""
+"""Maximum duration of a maintenance pause. It equals the default maximum age of hints."""
 MAX_NAME_BYTES = 255
-"""Longest name of a database or retention policy, as in InfluxDB 1.x; also the longest name of a directory."""
+"""Maximum length of a database or retention policy name, as in InfluxDB 1.x. Directory names have the same limit."""
 MAX_SHARD_GROUPS_PER_WRITE = 1_000
-"""Shard groups one write request may create; a body with timestamps all over history is cut here with an error."""
+"""Maximum shard groups that one write request may create. A write whose timestamps need more fails with an error."""
 RESTORES_PER_NODE = 4
-"""Running shard copies, for each node that can receive any, up to which lost replicas are restored automatically."""
+"""Maximum running shard transfers per eligible node, up to which lost replicas are re-replicated automatically."""
 SMALL_RESTORE_BYTES = 16 << 20
-"""Average size up to which ten times as many copies may be running: thousands of small shards would take hours."""
+"""Average shard size up to which ten times as many re-replication transfers may run.
+
+Thousands of small shards would otherwise take hours.
+"""
 MAX_MOVES_PER_COMMAND = 1_000
-"""Shard copies that one metadata command assigns; more are assigned by several commands."""
+"""Maximum shard transfers that one metadata command assigns. Larger plans use several commands."""
 
 # --- node to node
 MAX_INTERNAL_BODY_BYTES = 256 << 20
-"""Largest body of a node-to-node request or answer."""
+"""Maximum body size of a node-to-node request or response."""
 MAX_INTERNAL_BYTES_HELD = 512 << 20
-"""Bodies of node-to-node requests that one node holds at once, two of the largest."""
+"""Total size of the node-to-node request bodies that one node holds in memory: twice the maximum body size."""
 MAX_UNSIGNED_BODY_BYTES = 1 << 20
-"""Largest body that is read before its sender is authenticated. Only nodes of the first release need that, whose
-signature covers the body; their larger bodies are accepted from addresses that have proved the secret."""
+"""Maximum size of a node-to-node body that is read before its sender is authenticated.
+
+Only nodes of the first release need this, because their signature covers the body. Their larger bodies are accepted
+from addresses that have already authenticated.
+"""
 MAX_UNSIGNED_BYTES_HELD = 16 << 20
-"""Bodies of unauthenticated senders that one node holds at once."""
+"""Total size of the bodies from unauthenticated senders that one node holds in memory."""
 MAX_HANDOFF_BYTES_HELD = 64 << 20
-"""Hints that wait to be written to their queues; beyond it a hint is dropped, and its shard needs repair."""
+"""Total size of the hints waiting to be written to their queues. Additional hints are dropped and left to repair."""
 MAX_HANDOFF_CORRUPT_BYTES = 64 << 20
-"""Quarantined files of one node's hint queue, for examination; the oldest are deleted first, and all when hints of
-their age expire. Repair restores their points."""
+"""Total size of the quarantined files kept for inspection in one node's hint queue.
+
+The oldest files are deleted first, and every file is deleted when hints of its age expire. Anti-entropy repair restores
+their points.
+"""
 MAX_FILE_LISTINGS = 64
-"""Shards that other nodes copy from one node at the same time: files that are being copied stay on the disk."""
+"""Maximum shards that other nodes may copy from one node concurrently.
+
+Their files are kept on disk during the transfer.
+"""
 FILE_LISTING_LEASE_S = 180.0
-"""Lease on the files of a shard copy, renewed by each read: a receiver that fails starts the copy again."""
+"""Lease on the files of a shard transfer, renewed by each read. If it expires, the receiver restarts the transfer."""
 PEER_CONNECT_TIMEOUT_S = 1.0
-"""A peer that does not accept within a second counts as unreachable, and the next replica is asked."""
+"""Timeout for connecting to a peer. After it, the peer is treated as unreachable and the next replica is tried."""
 MAX_PEER_CONNECTIONS = 32
-"""Requests of one kind (control, reads, bulk) to one peer at a time, each with a connection; more wait."""
+"""Maximum concurrent requests of one kind (control, read or bulk) to one peer. Additional requests wait."""
 MAX_PEER_REQUESTS_WAITING = 1_000
-"""Requests of one kind that wait for a connection to one peer; a further one fails at once: a write becomes a hint, a
-read goes to the next replica."""
+"""Maximum requests of one kind that are waiting for a connection to one peer.
+
+Additional requests fail immediately: a write becomes a hint, and a read is sent to the next replica.
+"""
 MAX_INVITATIONS = 100
-"""Invitations that a node holds open: each ends after an hour, and a new machine needs one."""
+"""Maximum open invitations on one node. Each invitation admits one new node and expires after an hour."""
 MAX_PEER_POOLS = 2_000
-"""Connection pools of one node, one for each peer and kind of request: six for each of three hundred nodes."""
+"""Maximum connection pools on one node. There is one per peer and request kind, so this covers over 300 peers."""
 PREAMBLE_TIMEOUT_S = 60.0
-"""How long an accepted connection may stay silent before its first bytes; browsers pre-connect idle."""
+"""How long an accepted connection may be idle before sending its first bytes. Browsers open connections in advance."""
 MAX_SILENT_CONNECTIONS = 10_000
-"""Accepted connections without a first byte; for a further one, and when file descriptors run short, the oldest
-connection of the address that has most of them is closed."""
+"""Maximum accepted connections that have not yet sent any data.
+
+At this limit, or when file descriptors run low, the node closes the oldest such connection from the address that has
+the most.
+"""
 
 # --- users
 MAX_CACHED_PASSWORD_CHECKS = 10_000
-"""Cached password checks that succeeded, and as many that failed: a check takes 50 ms on purpose, and a client sends
-its password with every request."""
+"""Maximum cached successful password checks; the same number of failed checks is cached.
+
+A check deliberately takes 50 ms, and clients send their password with every request.
+"""
 MAX_REQUEST_PROFILES = 10
-"""Requests of ``/debug/requests`` that run at the same time."""
+"""Maximum concurrent ``/debug/requests`` calls."""
 MAX_REQUEST_SENDERS = 10_000
-"""Users and addresses that one request of ``/debug/requests`` counts; further ones are not counted."""
+"""Maximum users and addresses that one ``/debug/requests`` call tracks. Additional clients are not counted."""
 MAX_COUNTED_NAMES = 1_000
-"""Measurements, and senders, whose points ``dsdb top`` and the metrics count; of more, those with the most points."""
+"""Maximum measurements, and maximum clients, whose points are counted for ``dsdb top`` and the metrics.
+
+If there are more, the names with the most points are kept.
+"""
 MAX_COUNTED_NAME_CHARS = 200
-"""Characters by which these names differ: a measurement's name may have 64 KB."""
+"""Length to which the names counted for ``dsdb top`` are truncated. A measurement name can be 64 KB long."""
 MAX_LOGINS_WAITING = 2_000
-"""Passwords that wait for their check: all agents of a cluster log in again after a restart. One address gets at most
-half of the free places, so that an address that guesses passwords leaves places for other clients."""
+"""Maximum logins waiting for a password check. All agents log in again after a restart.
+
+One address gets at most half of the free slots, so a client that guesses passwords cannot lock out other clients.
+"""
 MAX_PASSWORDS_WAITING = 10
-"""Waiting passwords for one name from one address: more are guesses, and answered 503."""
+"""Maximum waiting password checks for one user from one address. More are treated as guesses and rejected with 503."""
 MAX_LOGIN_FORM_BYTES = 4 << 20
-"""Largest form in which `/query` and `/sql` look for credentials: enough for a percent-encoded ASCII statement of
-``MAX_QUERY_CHARS``. A larger form needs credentials in a header or in the URL."""
+"""Maximum size of a form in which `/query` and `/sql` look for credentials.
+
+This is enough for a percent-encoded ASCII statement of ``MAX_QUERY_CHARS``. A larger form needs credentials in a header
+or in the URL.
+"""
 MAX_LOGIN_FORM_BYTES_HELD = 32 << 20
 """Total size of the forms over 64 KiB that one node holds for clients that are not authenticated yet; further forms are
 rejected with 503."""
 MAX_LOGGED_PATH_CHARS = 800
-"""Characters of the URL of a write or a query in the access log."""
+"""Maximum length of a write or query URL in the access log."""
 MAX_LOGGED_HEADER_CHARS = 150
-"""Characters in the access log of any other URL, and of the user, referer, agent and id of a request: a client without
-a user must not be able to fill the disk."""
+"""Maximum length in the access log of other URLs, and of a request's user, referer, user agent and ID.
+
+An unauthenticated client must not be able to fill the disk.
+"""
 
 # --- query text
 MAX_QUERY_CHARS = 1 << 20
-"""A longer query text is refused before it is parsed: people and clients write kilobytes, and the parser holds the
-interpreter."""
+"""Maximum length of a query. A longer query is rejected before it is parsed, because parsing holds the GIL."""
 MAX_QUERY_NESTING = 64
-"""Nesting of parentheses, calls and subqueries; keeps recursive functions over the syntax tree far from the stack's
-end."""
+"""Maximum nesting of parentheses, calls and subqueries.
+
+It prevents stack overflows when the syntax tree is traversed.
+"""
 MAX_SHOWN_QUERY_CHARS = 4_096
-"""Characters of a query in SHOW QUERIES and in the log of slow queries: there may be thousands of queries."""
+"""Maximum length of a query in SHOW QUERIES and in the slow query log, which may list thousands of queries."""
 MAX_SLOW_QUERIES = 50
-"""Slow queries of the last hour that a node names, and remembers of each ten minutes."""
+"""Maximum slow queries that a node reports for the last hour, and remembers per ten-minute period."""
 MAX_EXPRESSION_DEPTH = 200
-"""Depth of one expression's tree (a chain of arithmetic counts once per operator), for the same reason."""
+"""Maximum depth of an expression tree, to prevent stack overflows. Each operator in a chain adds one level."""
 MAX_SELECT_FIELDS = 5_000
-"""Fields and expressions that one SELECT names: each costs planning, and the time grows faster than their number."""
+"""Maximum fields and expressions in one SELECT. Planning time grows faster than linearly with their number."""
 MAX_WILDCARD_TAGS = 3_000
-"""Tag keys that wildcards of one SELECT cover: each has a value for every series, so that the answer for as many series
-takes seconds and half a gigabyte."""
+"""Maximum tag keys that the wildcards in one SELECT may expand to.
+
+Each key has a value for every series, so a result with as many series takes seconds and half a gigabyte.
+"""
 MAX_TYPE_COMBINATIONS = 32
-"""Combinations of field types among the measurements of one SELECT: each is read separately and buffers a part of the
-result."""
+"""Maximum combinations of field types among the measurements of one SELECT.
+
+Each combination is read separately and buffers part of the result.
+"""
 MAX_REGEX_CHARS = 65_536
-"""Length of a regular expression: dashboards make alternatives of all values of a tag."""
+"""Maximum length of a regular expression. Dashboards generate alternations of all values of a tag."""
 MAX_REGEX_REPETITIONS = 1_000
-"""Optional parts of a regular expression, repeated ones counted as often; compiling these takes ten milliseconds, and
-four times as long for twice as many."""
+"""Maximum optional parts in a regular expression, counting each repetition.
+
+Compiling this many takes ten milliseconds, and the time grows quadratically.
+"""
 MAX_REGEX_BYTES = 1 << 20
-"""Memory of a compiled regular expression; RE2 refuses larger ones."""
+"""Maximum memory for a compiled regular expression. RE2 rejects larger expressions."""
 MAX_STATEMENT_CACHE_BYTES = 8 << 20
-"""Size of each of the three caches that spare repeated queries from parsing, planning and a schema request. Each holds
-several hundred query shapes."""
+"""Size of each of the three caches that let repeated queries skip parsing, planning and a schema request.
+
+Each cache holds several hundred query shapes.
+"""
 MAX_CACHED_STATEMENT_CHARS = 2_000
-"""Longer query texts, and those with longer bound parameters, are parsed each time: they rarely come twice."""
+"""Maximum length of a cached query and of its bound parameters.
+
+Longer queries rarely repeat, and are parsed each time.
+"""
 
 MAX_CATALOG_EXPRESSION = 256 << 10
-"""Characters of one expression with functions of PostgreSQL, written for DuckDB: functions in functions would make it
-grow without end."""
+"""Maximum length, in characters, of an expression after its PostgreSQL functions are rewritten for DuckDB.
+
+Nested function calls could otherwise make it grow without bound.
+"""
 
 # --- queries
 SMALL_QUERY_VALUES = 60_000
-"""Values up to which the event loop itself answers a query from memory, without a thread: under a millisecond."""
+"""Maximum values in an in-memory query that runs on the event loop, not in a thread. This takes under a millisecond."""
 SMALL_ANSWER_CELLS = 16_000
-"""Values of an answer up to which the event loop itself encodes and writes it: one to three milliseconds."""
+"""Maximum values in a response that is encoded and sent on the event loop. This takes one to three milliseconds."""
 MAX_QUERY_BUCKETS = 1_000_000
-"""GROUP BY time buckets in the range of one statement; also groups × buckets after fill, at 8 bytes a column each."""
+"""Maximum GROUP BY time buckets in one statement. It also limits groups × buckets after fill, at 8 bytes per column."""
 MAX_TIME_RANGES = 1_000
-"""Time ranges that one WHERE joins with OR: each is read by itself."""
+"""Maximum time ranges that one WHERE clause combines with OR. Each range is read separately."""
 MAX_QUERY_ROWS = 20_000_000
-"""Rows one statement may hold in memory on one node, at about 50 bytes and more each; above it the query is refused."""
+"""Maximum rows that one statement may hold in memory on one node, at 50 bytes or more each. Larger queries fail."""
 MAX_SQL_PUSHDOWN_GROUPS = 4_000_000
-"""Partial aggregates that a node holds for one SQL aggregate pushdown. Above this, the statement reads the rows."""
+"""Maximum partial aggregates on one node for a SQL aggregate pushdown. Above this, the statement reads raw rows."""
 MAX_COLUMN_TEXT_BYTES = 2 << 30
-"""Distinct strings that a query holds in one column: Arrow counts their bytes with 32 bits."""
+"""Total size of the distinct strings in one column of a query. Arrow uses 32-bit offsets for them."""
 MAX_FORECAST_VALUES = 20_000
-"""Values and forecasts of ``holt_winters``, all groups together: a fit is tried some thousand times on each of them."""
+"""Maximum input and forecast values for ``holt_winters`` across all groups. Fitting visits each thousands of times."""
 SLICE_ROWS = 131_072
-"""Rows of an answer that are read at a time: a big answer is read, sent and freed in slices of about this size. A node
-refuses a slice of more than twice as many, and the coordinator requests a shorter one."""
+"""Target number of rows in a slice. A large result is read, sent and freed one slice at a time.
+
+A node rejects a slice with more than twice as many rows, and the coordinator then requests a shorter slice.
+"""
 SLICE_VALUES = 2 << 20
-"""Values of one slice of an answer; it has fewer rows where there are many columns."""
+"""Target number of values in one slice of a result. A slice with many columns has fewer rows."""
 MAX_SLICE_BYTES = 64 << 20
-"""Size of one slice of a result, or less under a small memory budget. A larger slice is read again in parts."""
+"""Maximum size of one slice of a result, lower under a small memory budget. A larger slice is reread in parts."""
 MAX_SLICE_GROUPS = 1_024
-"""Groups of GROUP BY tags that one request of a slice names: each is a term of a predicate."""
+"""Maximum GROUP BY tag groups in one slice request. Each group adds a term to the predicate."""
 MIN_CURVE_POINTS = 4
-"""Rows to which ``max_points`` thins a series at least: the first, the last, the smallest and the largest."""
+"""Minimum rows that ``max_points`` downsamples a series to: the first, last, minimum and maximum."""
 MAX_CURVE_POINTS = 10_000
-"""Rows to which it thins a series at most, more than a screen has pixels; a node holds up to sixteen times as many."""
+"""Maximum rows that ``max_points`` downsamples a series to. A node buffers up to 16 times as many."""
 MAX_CHUNK_ROWS = 1 << 20
-"""Rows of a chunk; a greater ``chunk_size`` is reduced to this, because a chunk is put together in memory."""
+"""Maximum rows in a response chunk. A larger ``chunk_size`` is reduced, because each chunk is built in memory."""
 CLIENT_STALL_TIMEOUT_S = 300.0
-"""A client that reads nothing of its answer for so long is disconnected: the answer and its query hold memory."""
+"""A client that reads nothing of its response for this long is disconnected, to free the query's memory."""
 ENCODE_ROWS = 5_000
-"""Rows of an answer that are encoded in one go, so that a big answer does not hold the interpreter for long."""
+"""Number of result rows encoded in one batch, so that a large response does not hold the GIL for long."""
 MAX_EXPLAINED_SHARDS = 100
-"""Shards of a source that EXPLAIN names; it counts the rest."""
+"""Maximum shards that EXPLAIN lists per source. The remaining shards are only counted."""
 INTO_ROWS = 20_000
-"""Points that SELECT INTO writes at a time: the next are made when these are stored."""
+"""Number of points that SELECT INTO writes per batch. Each batch is stored before the next batch is computed."""
 ENCODE_CELLS = 50_000
-"""Values that are encoded in one go where each becomes a Python object for a moment, as for MessagePack."""
+"""Number of values encoded in one batch for formats that need a Python object per value, such as MessagePack."""
 MAX_MSGPACK_ANSWER_BYTES = 64 << 20
-"""One answer in MessagePack, which is in memory until it is complete, because its arrays begin with their lengths."""
+"""Maximum size of a MessagePack response. It is built in memory, because its arrays start with their lengths."""
 MAX_MSGPACK_BYTES_HELD = 256 << 20
-"""Answers in MessagePack that one node holds at once, four of the largest; a further one is refused with 503."""
+"""Total size of the MessagePack responses that one node holds in memory. Additional requests are rejected with 503."""
 MAX_REMOTE_READ_BYTES = 64 << 20
-"""One answer to a remote read of Prometheus, some three million samples, which is in memory until it is complete."""
+"""Maximum size of a Prometheus remote read response, about three million samples. It is built in memory."""
 MAX_REMOTE_READ_BYTES_HELD = 256 << 20
-"""The same of all that one node holds at once, four of the largest; a further one is refused with 503."""
+"""Total size of the remote read responses that one node holds in memory. Additional requests are rejected with 503."""
 MAX_RUNNING_QUERIES = 1_000
-"""Queries that run or wait on one node. Further queries of stored points are rejected with status 503, so that a flood
-cannot exhaust the memory. Administrative statements still run."""
+"""Maximum running or queued queries on one node, so that a flood of queries cannot exhaust its memory.
+
+Additional queries of stored points are rejected with 503. Administrative statements still run.
+"""
 MAX_ASYNC_QUERIES = 100
-"""Requests with ``async=true`` that run on one node at once: no client waits for them, so nothing else limits them."""
+"""Maximum concurrent ``async=true`` requests on one node. No client waits for them, so nothing else limits them."""
 
 # --- SQL
 MAX_SQL_CONNECTIONS = 1_000
-"""Sessions of PostgreSQL clients on one node, each with its own memory: programs that make charts open tens each. As
-many others may be connected that have not logged in."""
+"""Maximum PostgreSQL sessions on one node. Each session uses memory, and dashboard tools open dozens.
+
+The same number of unauthenticated connections is allowed in addition.
+"""
 MAX_SQL_MESSAGE_BYTES = 4 << 20
-"""One message of such a client: a statement of ``MAX_QUERY_CHARS``, or its parameters."""
+"""Maximum size of a message from a PostgreSQL client: enough for a statement of ``MAX_QUERY_CHARS``."""
 MAX_SQL_ROWS_HELD = 256 << 20
-"""Rows of SQL statements that one node holds because their clients ask for something else before they take them."""
+"""Total size of the unread SQL result rows that one node buffers for clients that have moved on to another request."""
 MAX_SQL_SETTINGS_CHARS = 64 << 10
-"""The settings of one PostgreSQL session. They accompany every statement, and custom settings can have any value."""
+"""Total length of a PostgreSQL session's settings.
+
+They are sent with every statement, and can have arbitrary values.
+"""
 MAX_SQL_OPEN_SCANS = 256
-"""Large scans that one SQL statement has started and not finished. The daemon holds a slice of rows for each."""
+"""Maximum large scans that one SQL statement may have open. The daemon holds a slice of rows for each scan."""
 MAX_SQL_ROW_BYTES = 64 << 20
-"""One row of an SQL result, which the daemon has to hold in memory while it encodes the row."""
+"""Maximum size of one SQL result row, which the daemon must hold in memory while encoding it."""
 MAX_SQL_SPOOL_BYTES = 1 << 30
 """Result rows that one node buffers on disk for paused clients, so that their statements can free their slots."""
 SQL_WORKER_BUFFER_BYTES = 128 << 20
 """Memory that an SQL worker may use beyond its share of ``max-memory``, for Arrow batches that DuckDB does not
 count."""
 MAX_SQL_SESSION_BYTES = 8 << 20
-"""Prepared statements of one session, and as much for parameters: client libraries keep some hundred statements."""
+"""Total size of a session's prepared statements, and separately of its parameters.
+
+Drivers cache hundreds of statements.
+"""
 
 # --- continuous queries and subscriptions
 MAX_CONTINUOUS_QUERY_WINDOWS = 1_000
-"""Windows of GROUP BY time that a continuous query catches up on in one run after a long pause."""
+"""Maximum GROUP BY time windows that a continuous query catches up on in one run after a long outage."""
 MAX_SUBSCRIPTION_BYTES_HELD = 64 << 20
-"""Points in memory that wait for one destination of a subscription or are on their way to it; beyond it the oldest are
-dropped and counted."""
+"""Total size of the points queued or in flight for one subscription destination.
+
+Above this, the oldest points are dropped and counted.
+"""
 
 # --- backup and restore
 MAX_RESTORE_BODY_BYTES = 16 << 20
-"""One request with points of a backup; ``dsdb restore`` sends a few megabytes at a time."""
+"""Maximum size of a restore request with points. ``dsdb restore`` sends a few megabytes at a time."""
 MAX_RESTORE_METADATA_BYTES = 64 << 20
-"""The metadata of a backup in one request: databases, policies, the types of fields, users."""
+"""Maximum size of a restore request with metadata: databases, retention policies, field types and users."""
 MAX_RESTORE_BYTES_HELD = 256 << 20
-"""Bodies of restores that one node holds at the same time; above it a request is refused with 503 and repeated."""
+"""Total size of the restore bodies that one node holds in memory. Additional requests get 503 and are retried."""
 
 # --- storage
 MIN_MEMORY_BYTES = 192 << 20
-"""Smallest memory budget of a node. An idle daemon needs about half of it."""
+"""Minimum memory budget of a node. An idle daemon needs about half of it."""
 LATE_BATCH_NS = 3_600 * 10**9
-"""Time a batch may take from its coordinator to a replica: far more than any time-out, or the error of synchronized
-clocks. A tombstone is not purged earlier, because a batch that is older than the deletion may still arrive."""
+"""Maximum time that a batch may take from its coordinator to a replica, far above any timeout or clock skew.
+
+A tombstone is kept at least this long, because a batch that is older than the delete may still arrive.
+"""
 PURGE_AFTER_NS = 600 * 10**9
-"""Age of a deletion at which its rows are removed from files that no merge rewrites: deletions often come several at
-once."""
+"""Age of a tombstone at which its rows are purged from files that no compaction would rewrite.
+
+Deletes often arrive in bursts, and the delay lets one rewrite handle them all.
+"""
 MAX_TOMBSTONE_BYTES = 16 << 10
-"""One tombstone of a shard, of which its condition is the largest part: a shard may keep very many."""
+"""Maximum size of one tombstone, which is mostly its condition. A shard may hold a large number of tombstones."""
 MAX_DELETED_RANGES = 50_000
-"""Ranges of times that a DELETE with a condition on values may make; each is a deletion that its shards keep."""
+"""Maximum time ranges that a DELETE with a condition on field values may produce. Each range becomes a tombstone."""
 MAX_SHARD_TOMBSTONES = 100_000
-"""Tombstones that a shard keeps until no older write can arrive, in an hour or, in a cluster, in the lifetime of hints.
-All are in memory: some 40 MB."""
+"""Maximum tombstones in one shard. They are all held in memory, and take about 40 MB at this limit.
+
+A tombstone is kept until no older write can arrive: for an hour or, in a cluster, for the maximum age of hints.
+"""
 
 # --- reports
 MAX_RECENT_LOG_CHARS = 1 << 20
-"""Last lines of the log that a node holds in memory for `dsdb report`: some thousand, without those of requests."""
+"""Length of the daemon log tail kept in memory for `dsdb report`: a few thousand lines, excluding the access log."""
 MAX_REPORTED_FILES = 100_000
-"""Files of a directory that a report counts, so that it ends soon on a slow disk, too."""
+"""Maximum files that a report counts per directory, so that it finishes quickly even on a slow disk."""

@@ -1,6 +1,6 @@
-"""The program ``dsdbd``: obeys its command line.
+"""Entry point of ``dsdbd``: parses the command line and runs the command.
 
-Only a start of the node loads the modules of the daemon, because that takes longer than all other commands.
+The daemon's modules are imported only to start a node, because importing them takes longer than any other command.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _TOOL_COMMANDS = frozenset({"backup", "restore", "import", "report", "doctor"})
 
 
 def main() -> int:
-    """Entry point of ``dsdbd``; returns the exit code, and prints one sentence instead of a traceback."""
+    """Run ``dsdbd`` and return the exit code. Expected errors are printed without a traceback."""
     words = typed_words(sys.argv[1:])
     # SIGHUP reloads the configuration of a node, but the handler exists only once the node has started.
     ignore_meaningless_signals(and_hangup=not words or words[0] == "run" or words[0].startswith("-"))
@@ -34,7 +34,8 @@ def main() -> int:
         os.execve(sys.executable, [*module_command(TOOLS_MODULE), *words], module_environment())  # noqa: S606
     exit_code = _obey(words)
     if threading.active_count() > 1:
-        # The interpreter would wait for a long query or the replay of a log. All acknowledged points are on the disk.
+        # Do not wait for threads that are running a long query or replaying the WAL. All acknowledged points are
+        # already on disk.
         sys.stderr.flush()
         os._exit(exit_code)
     return exit_code

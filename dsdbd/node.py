@@ -1,6 +1,6 @@
-"""A node: which services it has, what each of them uses, and its life from the start to the end.
+"""Wires up a node's services and manages its lifecycle from startup to shutdown.
 
-HTTP answers before the node is a member, so that a node which waits can be asked what it waits for.
+The HTTP server starts before the node joins a cluster, so that a waiting node can report what it is waiting for.
 """
 
 from __future__ import annotations
@@ -95,16 +95,16 @@ if TYPE_CHECKING:
 log = structlog.get_logger("daemon")
 _STOP_TIMEOUT_S = 25.0
 _WRITE_OUT_S = 5.0
-"""Of it, for writing out what is in memory; the log keeps the rest for the next start."""
+"""The part of the shutdown timeout for flushing in-memory rows. Unflushed rows are replayed from the WAL at startup."""
 
 
 def run(invocation: Invocation, config: Config) -> int:
-    """Run this process as a node until it ends; returns the exit code. Raises DSDBError."""
+    """Run this process as a node until it stops, and return the exit code. Raises DSDBError."""
     return process.run(invocation, config, partial(serve, partial(process.read_config, invocation)))
 
 
 def make_services(node: LocalNode, marks: DiskMarks, forward: Forward | None = None) -> Services:
-    """Every service, each made with those that it uses; ``forward`` as in PointsWriter."""
+    """Create all services and wire up their dependencies. ``forward`` is passed to ``PointsWriter``."""
     storage = LocalStore(node, marks)
     detector = FailureDetector(node, marks)
     versions = VersionClock(node, detector)
@@ -153,7 +153,7 @@ def make_services(node: LocalNode, marks: DiskMarks, forward: Forward | None = N
 
 
 def leader_jobs(services: Services) -> list[LeaderJob]:
-    """What this node does by itself while it leads, as far as the configuration wants it."""
+    """Return the enabled background jobs that this node runs while it is the meta leader."""
     node, storage, detector = services.node, services.storage, services.detector
     config = node.config
     jobs: list[LeaderJob] = [
@@ -172,7 +172,10 @@ def leader_jobs(services: Services) -> list[LeaderJob]:
 
 
 async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMarks) -> None:
-    """Run the node until a signal or a fatal error, which is raised; ``read_config`` gives a changed configuration."""
+    """Run the node until it receives a termination signal or a fatal error is raised.
+
+    ``read_config`` is called to reload the configuration.
+    """
     if not IS_COMPILED:
         log.warning("compiled reader of line protocol is missing, writes take many times the processor time")
     node = await make_local_node(config)
@@ -180,13 +183,13 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
     services = make_services(node, marks, None if subscriptions is None else subscriptions.forward)
     intake = Intake(node, services.writer)
     inputs = Inputs(node, intake)
-    # Before the network, whose optional addresses must not take the port of a configured listener.
+    # Bind the inputs first, so that an optional address cannot take the port of a configured listener.
     inputs.bind()
     network = Network(config, node.peers.security)
     network.bind()
     publish_address(config)
     node.statistics.register_tagged("certificate", lambda: [*network.certificates(), *inputs.certificates()])
-    # Not before the addresses are taken: another process may run with these directories.
+    # Touch the directories only after binding the ports, because another process may be using them.
     if node.identity is None:
         await asyncio.to_thread(marks.refuse_strangers)
     else:
@@ -229,7 +232,7 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
 
 
 async def _live(services: Services, network: Network, applications: Applications, inputs: Inputs) -> None:
-    """Become a member and do what members do; ends only by cancellation or an error."""
+    """Join the cluster and run the background tasks of a member, until cancelled or until an error occurs."""
     node, marks, meta_dir = services.node, services.marks, services.node.config.meta.dir
     bootstrap = Bootstrap(
         meta_dir=meta_dir,
@@ -243,7 +246,7 @@ async def _live(services: Services, network: Network, applications: Applications
         secret_note=odd_secret(node.config.meta.cluster_secret_file, meta_dir) or stale_file_advice(node),
     )
     if node.identity is None:
-        # Nothing is stored before: a directory with points belongs to a node that is known.
+        # Store nothing until the node has an identity, so that every directory with points has a known owner.
         node.identity = await bootstrap.choose()
         await asyncio.to_thread(marks.open, node.identity)
     elif node.join and node.config.cluster_file is None and node.identity.tcp_addr == node.addresses.tcp:
@@ -251,7 +254,8 @@ async def _live(services: Services, network: Network, applications: Applications
             "-join is ignored: this node belongs to a cluster", cluster_id=node.cluster_id, join=",".join(node.join)
         )
     async with asyncio.TaskGroup() as group:
-        # Side by side: recovery may take long, and a store that cannot be opened must not wait for an election.
+        # Run these concurrently: WAL recovery can be slow, and a failure to open the store must not wait for an
+        # election.
         if marks.has_storage and not marks.refill:
             group.create_task(open_store(services))
         group.create_task(become_member(node, services.own_vote, network, bootstrap))
@@ -282,7 +286,7 @@ async def _live(services: Services, network: Network, applications: Applications
 
 
 async def _until_the_end(node: LocalNode, tasks: list[asyncio.Task[None]]) -> None:
-    """Wait for the signal that resolves ``node.fatal`` with None, or raise what ends the daemon."""
+    """Wait until a signal resolves ``node.fatal`` with None, or raise the error that stops the daemon."""
     waiting: list[asyncio.Future[Any]] = [node.fatal, *tasks]
     await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
     if node.fatal.done():
@@ -300,7 +304,7 @@ async def _until_the_end(node: LocalNode, tasks: list[asyncio.Task[None]]) -> No
 
 
 def _first_of(group: ExceptionGroup[Exception]) -> Exception:
-    """The error that ended a group of tasks, one that was raised on purpose before any other."""
+    """Return the error that stopped a task group, preferring a DSDBError over unexpected exceptions."""
     first = group.exceptions[0]
     for error in group.exceptions:
         if isinstance(error, DSDBError):
@@ -315,7 +319,7 @@ def _renew_certificates(network: Network, inputs: Inputs) -> None:
 
 
 def _on_signal(node: LocalNode) -> None:
-    """End cleanly at the first signal, at once at the second."""
+    """Shut down cleanly on the first signal, and exit immediately on the second signal."""
     if node.fatal.done():
         os._exit(1)
     log.info("stopping")
@@ -330,7 +334,7 @@ async def _stop(
     subscriptions: Subscriptions | None,
     tasks: list[asyncio.Task[None]],
 ) -> None:
-    """In this order: the lead, new requests, new work, stragglers of writes, Raft, then the store with its log."""
+    """Shut down in order: leadership, listeners, background tasks, pending writes, Raft, and then the store."""
     node, store = services.node, services.storage.opened
     await hand_over_lead(node)
     node.metadata.stop_waiting()

@@ -1,5 +1,5 @@
-"""The version of DSDB: every banner and file that states a version takes it from here."""
+"""The DSDB version. Every banner and file that contains the version reads it from this module."""
 
 VERSION = "0.3.0"
 INFLUXDB_VERSION = "1.8.10"
-"""The version of InfluxDB whose API clients find here; by it they choose what they send."""
+"""The InfluxDB version that the API reports. Clients use it to decide which requests to send."""

@@ -1,4 +1,4 @@
-"""Facts about this machine: system, processors, memory, limits of a process, and the file system of a path."""
+"""Information about the local host: operating system, CPUs, memory, process limits and file systems."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ _MOUNTS = Path("/proc/self/mountinfo")
 
 _OCTAL = re.compile(r"\\([0-7]{3})")
 _CLOCK_ERROR = 5
-"""What ``adjtimex`` answers where nothing keeps the clock right."""
+"""The value that ``adjtimex`` returns if the clock is not synchronized."""
 _TIMEX_BYTES = 512
-"""More than any system's ``struct timex``; all zero, it asks and changes nothing."""
+"""A buffer size that exceeds any system's ``struct timex``. A zeroed struct makes the call read-only."""
 
 
 _COMPILED = {
@@ -37,7 +37,7 @@ _COMPILED = {
 
 
 class FileSystem(NamedTuple):
-    """The file system of a path: its type, its device or server, and where it is mounted."""
+    """A file system's type, its device or server, and its mount point."""
 
     kind: str
     source: str
@@ -45,13 +45,13 @@ class FileSystem(NamedTuple):
 
 
 def file_system(path: Path, mounts: Path = _MOUNTS) -> FileSystem:
-    """The file system of a path that exists. Raises OSError."""
+    """Return the file system that contains an existing path. Raises OSError."""
     path = path.resolve()
     found = FileSystem("unknown", "unknown", Path("/"))
     for line in mounts.read_text(errors="surrogateescape").splitlines():
         before, _, after = line.partition(" - ")
         place = Path(_OCTAL.sub(lambda match: chr(int(match[1], 8)), before.split()[4]))
-        # The last one that is mounted at a place hides those below it.
+        # A later mount hides earlier mounts at the same mount point.
         if path.is_relative_to(place) and len(place.parts) >= len(found.mount_point.parts):
             kind, source = after.split()[:2]
             found = FileSystem(kind, source, place)
@@ -59,19 +59,19 @@ def file_system(path: Path, mounts: Path = _MOUNTS) -> FileSystem:
 
 
 def compiled_modules() -> dict[str, bool]:
-    """Whether the compiled module for each purpose was built for this interpreter."""
+    """Return, for each feature, whether its compiled module was built for this interpreter."""
     return {purpose: importlib.util.find_spec(name) is not None for purpose, name in _COMPILED.items()}
 
 
 def clock_is_kept() -> bool | None:
-    """Whether a service for time keeps the clock of the kernel right; None where the system does not tell."""
+    """Return whether a time service synchronizes the system clock, or None if that cannot be determined."""
     ask = getattr(ctypes.CDLL(None, use_errno=True), "adjtimex", None)
     state = -1 if ask is None else ask(ctypes.create_string_buffer(_TIMEX_BYTES))
     return None if state < 0 else state != _CLOCK_ERROR
 
 
 def machine_facts() -> dict[str, Any]:
-    """What others need to know of this machine; neither its name nor its addresses."""
+    """Return diagnostic information about this host, excluding its name and addresses."""
     system = platform.uname()
     facts: dict[str, Any] = {
         "kernel": f"{system.system} {system.release} {system.machine}",
@@ -107,7 +107,7 @@ def _memory() -> dict[str, str]:
 
 
 def _first_value(path: str, name: str) -> str:
-    """The value of the first line ``name: value`` of a file of the kernel."""
+    """Return the value on the first ``name: value`` line of a /proc file, or "unknown"."""
     with contextlib.suppress(OSError):
         for line in Path(path).read_text().splitlines():
             key, _, value = line.partition(":")

@@ -1,4 +1,4 @@
-"""The files of a report that only the machine of a node can give: configuration, versions, machine, disks, log."""
+"""The report files that must be collected on the node's host: configuration, versions, host, disks and daemon log."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ LOG = "log.jsonl"
 
 
 def node_files(config: Config, log: Iterable[str]) -> dict[str, str]:
-    """Texts by file name. It walks through the directories of the node, so use it in a thread."""
+    """Return the contents of the report files by name. This walks the node's directories, so call it in a thread."""
     return {
         "configuration.toml": render_config(config, secrets=False),
         "changed-settings.txt": changed_settings(config) or "none\n",
@@ -39,7 +39,7 @@ def node_files(config: Config, log: Iterable[str]) -> dict[str, str]:
 
 
 def machine_files(log: Iterable[str]) -> dict[str, str]:
-    """Those that need no configuration."""
+    """Return the report files that do not depend on the node's configuration."""
     return {
         "machine.json": json_text(machine_facts()),
         "versions.json": json_text(_versions()),
@@ -48,7 +48,7 @@ def machine_files(log: Iterable[str]) -> dict[str, str]:
 
 
 def json_text(value: object) -> str:
-    """A JSON text for people."""
+    """Encode a value as indented JSON."""
     return msgspec.json.format(msgspec.json.encode(value), indent=2).decode() + "\n"
 
 
@@ -63,7 +63,11 @@ def _versions() -> dict[str, Any]:
 
 
 def _libraries() -> dict[str, str]:
-    """Versions of the libraries that DSDB needs. Debian's package brings no others, and does not list them."""
+    """Return the versions of DSDB's dependencies.
+
+    The Debian package has no dependency metadata, but bundles only the dependencies, so all installed libraries are
+    listed.
+    """
     try:
         needed = [re.split(r"[^\w.-]", one)[0] for one in metadata.requires("dsdb") or () if "extra ==" not in one]
     except metadata.PackageNotFoundError:
@@ -76,7 +80,7 @@ def _libraries() -> dict[str, str]:
 
 
 def _directory(name: str, path: Path) -> dict[str, Any]:
-    """Where a directory of the node is, whose it is, and how much is in it; of ``data`` also by database."""
+    """Return a directory's path, owner, file system and size. The data directory's size is given per database."""
     facts: dict[str, Any] = {"path": str(path)}
     try:
         found, space, system = path.stat(), space_of(path), file_system(path)
@@ -98,11 +102,11 @@ def _directory(name: str, path: Path) -> dict[str, Any]:
 
 
 def _size(directory: Path) -> dict[str, int]:
-    """Files below a directory and their bytes, as far as they can be read; at most MAX_REPORTED_FILES."""
+    """Count the readable files under a directory and their total size, stopping at MAX_REPORTED_FILES."""
     files = size_bytes = 0
     for parent, _, names in os.walk(directory):
         for name in names:
-            with contextlib.suppress(OSError):  # merged, and gone
+            with contextlib.suppress(OSError):  # a compaction may have removed the file
                 size_bytes += Path(parent, name).stat().st_size
             files += 1
             if files >= MAX_REPORTED_FILES:

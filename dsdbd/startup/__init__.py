@@ -1,4 +1,4 @@
-"""Starts a node: command line, configuration and identity, disks, membership of a cluster.
+"""Node startup: the command line, configuration, identity, disks and cluster membership.
 
-``dsdbd.main`` reads the command line; ``process.run`` runs ``dsdbd.node.serve``, which uses the other modules.
+``dsdbd.main`` parses the command line. ``process.run`` then runs ``dsdbd.node.serve``, which uses the other modules.
 """

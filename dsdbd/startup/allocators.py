@@ -9,7 +9,7 @@ from dsdbd.system.control_group import cpu_count
 from dsdbd.system.memory_budget import MemoryBudget
 
 _SMALL_BUDGET_BYTES = 4 << 30
-"""Arrow's own allocator is faster, but each thread retains freed memory that no other thread can release."""
+"""Below this budget the system allocator is used. Arrow's allocator is faster, but retains freed memory per thread."""
 
 
 def configure(max_memory_bytes: int) -> None:

@@ -1,7 +1,7 @@
-"""Parses the daemon's command line into an immutable Invocation; starts nothing.
+"""Parses the daemon's command line into an immutable ``Invocation``, without starting anything.
 
-Flags follow Go's rules, because service files and guides of InfluxDB write them so: ``-x v``, ``-x=v`` and ``--x`` are
-the same, the last one given counts, and an empty value counts as not given.
+Flags follow Go's conventions, which InfluxDB's service files and guides use: ``-x v``, ``-x=v`` and ``--x v`` are
+equivalent, the last occurrence wins, and an empty value is treated as not given.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ _BRACKETS = "square brackets only mark optional words in the guide; leave them o
 
 
 class Command(StrEnum):
-    """Command of the daemon's program."""
+    """A ``dsdbd`` subcommand."""
 
     RUN = "run"
     CONFIG = "config"
@@ -97,7 +97,7 @@ class Invocation(msgspec.Struct, frozen=True):
 
 
 def parse(argv: Sequence[str]) -> Invocation:
-    """The Invocation of the words after the program's name. Raises UsageError."""
+    """Parse the arguments that follow the program name. Raises UsageError."""
     words = list(argv)
     command = Command.RUN
     if words and not words[0].startswith("-"):
@@ -181,7 +181,7 @@ def _path(text: str | None) -> Path | None:
 
 
 def run_config(invocation: Invocation, environ: Mapping[str, str]) -> tuple[str, str]:
-    """Output of ``dsdbd config``, the configuration in force as a file, and its warnings. Raises ConfigError."""
+    """Return the output of ``dsdbd config``: the effective configuration and its warnings. Raises ConfigError."""
     base = PACKAGED_BASE if invocation.packaged else None
     config = load_config(invocation.config_path, environ, invocation.flags, base=base)
     warnings = (f"{event}: {', '.join(filter(None, values.values()))}\n" for event, values in config.warnings)
@@ -189,13 +189,13 @@ def run_config(invocation: Invocation, environ: Mapping[str, str]) -> tuple[str,
 
 
 def version_text(branch: str = "", commit: str = "") -> str:
-    """Text of ``dsdbd version``, with branch and commit if they are known."""
+    """Return the output of ``dsdbd version``, with the branch and commit if they are known."""
     source = f" (git: {branch} {commit})" if branch and commit else ""
     return f"DSDB v{VERSION}{source}"
 
 
 def source_state(root: Path) -> tuple[str, str]:
-    """Branch and commit of the Git checkout at ``root``; two empty texts if it is none or cannot be read."""
+    """Return the branch and commit of the Git checkout at ``root``, or two empty strings if they cannot be read."""
     try:
         head = (root / ".git" / "HEAD").read_text(encoding="ascii").strip()
         if not head.startswith("ref: "):

@@ -1,6 +1,6 @@
-"""Loads modules without slow parts that the daemon never uses.
+"""Speeds up imports by skipping slow parts of libraries that the daemon never uses.
 
-Loading takes most of a start, during which a killed node is away.
+Imports dominate the startup time, and therefore the downtime of a node after a crash.
 """
 
 from __future__ import annotations
@@ -16,21 +16,24 @@ from typing import Any
 
 _AUTHORITIES = ("SSL_CERT_FILE", "SSL_CERT_DIR")
 _NEW_OBJECTS = 50_000
-"""New objects after which garbage is collected: a write makes thousands that stay, and hardly any that need it."""
+"""The garbage collection threshold. A write allocates thousands of objects, and almost none are cyclic garbage."""
 _HIDDEN = ("cryptography", "rich")
-"""Modules that others load only where they are installed."""
+"""Optional dependencies to hide during startup. Other libraries import them only if they are installed."""
 _DESCRIPTIONS = "pyarrow.vendored.docscrape"
 
 
 class _MaskedArrays(ModuleType):
-    """Stands for numpy.ma, which pyarrow, unique and median load to ask about masks; any other attribute loads it."""
+    """A stub for numpy.ma, which pyarrow, unique and median import only to check for masks.
+
+    Accessing any other attribute imports the real module.
+    """
 
     class MaskedArray:
-        """No array is one."""
+        """A placeholder class for ``isinstance`` checks. It has no instances."""
 
     @staticmethod
     def is_masked(_: object) -> bool:
-        """Whether an array has a masked value."""
+        """Return False, because the daemon never uses masked arrays."""
         return False
 
     isMaskedArray = is_masked  # noqa: N815 - numpy's name
@@ -40,7 +43,7 @@ class _MaskedArrays(ModuleType):
 
 
 class _NoDescription(dict[str, tuple[()]]):
-    """Stands for a description that was taken apart."""
+    """A stub for pyarrow's docstring parser, in which every section is empty."""
 
     def __init__(self, _: str) -> None:
         super().__init__()
@@ -51,17 +54,17 @@ class _NoDescription(dict[str, tuple[()]]):
 
 @contextlib.contextmanager
 def quick_imports() -> Iterator[None]:
-    """Import the modules of the daemon in this context.
+    """Make the imports inside this context faster by skipping unnecessary work.
 
-    - aiohttp makes two TLS contexts for requests to other servers, each with all certificate authorities that the
-      system trusts. Nodes talk to each other without TLS, and subscriptions make a context of their own when they need
-      one. The contexts of aiohttp trust no authority here, so a request that relied on them would fail.
-    - structlog loads rich, where that is installed, for tracebacks in colours, and pysyncobj cryptography, for a
-      password that Raft has no use for. What needs cryptography loads it later.
-    - pyarrow.compute writes a description of each of its functions, for which it takes those of all options apart. That
-      is half of its loading.
-    - numpy.ma takes longer to load than the first question to answer, and no array here is masked.
-    - Garbage collection would scan the modules again and again, now and later, and all of them stay.
+    - aiohttp creates two client TLS contexts and loads the system's certificate authorities into each. The daemon
+      creates its own contexts when it needs TLS. aiohttp's contexts are left without any trusted authority, so a
+      request that relied on them would fail.
+    - If they are installed, structlog imports rich for coloured tracebacks, and pysyncobj imports cryptography for a
+      password feature that is not used. Code that needs cryptography imports it later.
+    - pyarrow.compute generates a docstring for each function by parsing the docstrings of its options, which takes half
+      of its import time.
+    - numpy.ma takes longer to import than the first query takes to run, and the daemon has no masked arrays.
+    - The garbage collector would repeatedly scan the imported modules, although they are never freed.
     """
     authorities = {name: os.environ[name] for name in _AUTHORITIES if name in os.environ}
     hidden = [name for name in _HIDDEN if name not in sys.modules]

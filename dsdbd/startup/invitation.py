@@ -39,7 +39,7 @@ async def accept_invitation(config: Config, identity: Identity | None) -> Identi
     except SecretError as error:
         if identity is None or not (meta_dir / FILE_NAME).exists():
             raise
-        # The wrong secret can be that of the node in -join, which must not keep this member from starting.
+        # The node in -join may be the node with the wrong secret, which must not prevent this member from starting.
         log.warning("invitation not used", reason=error.message)
         return identity
     if identity is not None:
@@ -60,7 +60,7 @@ async def accept_invitation(config: Config, identity: Identity | None) -> Identi
 
 
 async def _needs_secret(config: Config) -> bool:
-    """Return True if this node has no usable secret, or if a node of the join list rejects it."""
+    """Return True if this node has no usable secret, or if a node in the join list rejects its secret."""
     try:
         secret = read_secret(config.meta.dir / FILE_NAME)
     except SecretError:
@@ -69,7 +69,7 @@ async def _needs_secret(config: Config) -> bool:
 
 
 async def _ask_cluster_ids(config: Config, secret: bytes) -> list[str | DSDBError]:
-    """Return the cluster ID of each node of the join list, or the error of the request."""
+    """Return the cluster ID of each node in the join list, or the error if the request failed."""
     peers = PeerClient(link_security(config, secret), lambda: ("", ""), write_connections=1)
 
     async def ask(address: str) -> str | DSDBError:

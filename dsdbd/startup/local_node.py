@@ -1,4 +1,4 @@
-"""Makes the LocalNode from the configuration and the directories, before the node takes an address or asks another."""
+"""Creates the ``LocalNode`` from the configuration and the directories, before any port is bound."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ log = structlog.get_logger("daemon")
 
 
 async def make_local_node(config: Config) -> LocalNode:
-    """Everything about this node that needs no other: directories, identity, addresses, secret."""
+    """Create the ``LocalNode`` with its directories, identity, addresses and cluster secret."""
     meta_dir = config.meta.dir
     directories.refuse_unmounted([meta_dir])
     try:
@@ -97,7 +97,7 @@ async def make_local_node(config: Config) -> LocalNode:
 
 
 def _refuse_lost_shards(identity: Identity, config: Config) -> None:
-    """Refuse to start without the data role, which the cluster counts on: its shards have to move first."""
+    """Raise IdentityError if a data node is started with its data role disabled. Its shards must be moved first."""
     if identity.phase is Phase.MEMBER and identity.data_id is not None and not config.data.enabled:
         raise IdentityError(
             f"this node is data node {identity.data_id} of cluster {identity.cluster_id}, but [data] enabled is false. "

@@ -1,8 +1,8 @@
-"""A machine that ran alone before it is started with a cluster file: it has a cluster of its own, of one node.
+"""Handles a node that ran as a single-node cluster before it was started with a cluster file.
 
-An operator who installs the package on several machines starts the service on each first. Where that has stored nothing
-the node starts as a new one, so that all machines form one cluster. With points of users it stays, and the others join
-it.
+Installing the package starts the service, so each host first forms its own cluster. If that cluster has no user data,
+the node restarts as a new node, so that all hosts can form one cluster. A node with user data keeps its cluster, and
+the other nodes join it.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ def meet_cluster_file(identity: Identity | None, file: ClusterFile, config: Conf
 
 
 def give_up_if_empty(config: Config) -> bool:
-    """Set the directories of a single-node cluster aside if it has no user data, and return whether it had none."""
+    """Move a single-node cluster's directories aside if it has no user data. Return True if they were moved."""
     is_empty = stores_nothing(read_metadata(config.meta.dir).state)
     if is_empty:
         _lay_aside(config)
@@ -53,12 +53,12 @@ def give_up_if_empty(config: Config) -> bool:
 
 
 def stores_nothing(state: MetaState) -> bool:
-    """Whether a cluster has nothing that anybody gave it: only the figures that a node stores of itself."""
+    """Return True if the cluster has no users, no dropped objects and no database other than the internal database."""
     return state.databases.keys() <= {INTERNAL_DATABASE} and not state.users and not state.dropped
 
 
 def _lay_aside(config: Config) -> None:
-    """Give the directories other names, that of the identity last, so that the next start ends what a crash began."""
+    """Rename the node's directories. The meta directory is renamed last, so that a restart resumes after a crash."""
     ending = time.strftime(".alone-%Y%m%dT%H%M%SZ", time.gmtime())
     found = [path for path in reversed(directories_of(config).values()) if path.exists()]
     with locked(config.meta.dir / "raft"):

@@ -1,4 +1,4 @@
-"""Makes this node a member of a cluster: starts Raft or a follower of the metadata, and registers a founder."""
+"""Makes this node a cluster member: starts Raft or a metadata follower, and registers a bootstrapping node."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ log = structlog.get_logger("daemon")
 
 
 async def become_member(node: LocalNode, own_vote: OwnVote, network: Network, bootstrap: Bootstrap) -> None:
-    """Found or join a cluster, or continue in the one that this node belongs to."""
+    """Bootstrap or join a cluster, or resume this node's existing membership."""
     assert node.identity is not None
     await own_vote.start(network)
     for notice in notices(node.config, node.metadata.state):
@@ -45,7 +45,7 @@ async def become_member(node: LocalNode, own_vote: OwnVote, network: Network, bo
 
 
 async def _read_registration(node: LocalNode) -> None:
-    """Wait for the metadata: the versions of a query node's writes have its number, which only these know."""
+    """Wait for up-to-date metadata. A query-only node needs its ID from the metadata to version its writes."""
     while True:
         try:
             return await node.metadata.barrier(_READ_TIMEOUT_S)
@@ -55,7 +55,7 @@ async def _read_registration(node: LocalNode) -> None:
 
 
 async def refuse_lone_start(node: LocalNode) -> None:
-    """End a cluster of one node whose join list names members of another cluster: it was meant to join that one."""
+    """Stop a single-node cluster whose join list points to another cluster, which the node was meant to join."""
     # The voters are in the Raft log; the applied metadata may lag behind it until a leader is elected.
     raft = node.metadata.raft
     alone = raft is not None and len(raft.status().voters) <= 1
@@ -64,7 +64,7 @@ async def refuse_lone_start(node: LocalNode) -> None:
 
 
 async def _register_founder(node: LocalNode) -> Identity:
-    """Write the new cluster's id and this node's registrations, in the order that gives meta 1 and data 2."""
+    """Register the new cluster's ID and this node, in the order that assigns meta node ID 1 and data node ID 2."""
     assert node.identity is not None
     meta_id = data_id = None
     while True:
@@ -84,7 +84,7 @@ async def _register_founder(node: LocalNode) -> Identity:
             await node.metadata.propose(RaiseFeatureLevel(FEATURE_LEVEL))
             break
         except (NoLeader, OutcomeUnknown) as error:
-            # Every step may be repeated: the ids of a registration that happened are given again.
+            # Every step is idempotent: repeating a registration returns the same IDs.
             node.progress.say(f"waiting for this node to lead its cluster: {error.message}")
     final = msgspec.structs.replace(node.identity, phase=Phase.MEMBER, meta_id=meta_id, data_id=data_id, format=FORMAT)
     await asyncio.to_thread(save_identity, node.config.meta.dir, final)

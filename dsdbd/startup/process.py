@@ -1,4 +1,4 @@
-"""The process of a node: log, pid file and event loop."""
+"""Sets up the node's process: logging, the PID file and the event loop."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ log = structlog.get_logger("daemon")
 
 
 def run(invocation: Invocation, config: Config, serve: Serve) -> int:
-    """Run ``serve`` until it ends; returns the exit code. Raises DSDBError."""
+    """Run ``serve`` until it finishes, and return the exit code. Raises DSDBError."""
     try:
         _run(invocation, config, serve)
     except DSDBError:
@@ -44,7 +44,7 @@ def run(invocation: Invocation, config: Config, serve: Serve) -> int:
 
 
 def read_config(invocation: Invocation) -> Config:
-    """The configuration as the command line and the environment say. Raises ConfigError."""
+    """Load the configuration for the given command line and the current environment. Raises ConfigError."""
     return load_config(invocation.config_path, os.environ, invocation.flags)
 
 
@@ -68,7 +68,7 @@ def _run(invocation: Invocation, config: Config, serve: Serve) -> None:
             _leave_root(invocation, config)
         marks = DiskMarks(config, parse_accepted(invocation.accept_lost_data))
         try:
-            # The runner is never closed: that would wait for threads, too.
+            # The runner is deliberately not closed, because closing it would wait for worker threads.
             asyncio.Runner(loop_factory=uvloop.new_event_loop).run(serve(config, marks))
         except Exception as error:
             refusal = directories.refusal(error, directories_of(config).values())

@@ -1,4 +1,4 @@
-"""Publishes the API address of a packaged node, for users of the shell who cannot read its configuration."""
+"""Publishes the API address of a packaged node, for CLI users who cannot read its configuration."""
 
 from __future__ import annotations
 

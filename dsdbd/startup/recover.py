@@ -1,7 +1,8 @@
-"""`dsdbd recover`: ends a lost majority of the voters at this node, which must be stopped; ``meta.recovery`` decides.
+"""`dsdbd recover`: makes this stopped node the only voter after a majority of the voters is lost.
 
-It leaves the old Raft log beside the new one. A crash at any point leaves the old log or the new one; the first start
-after an interrupted recovery asks to repeat it.
+``meta.recovery`` decides whether recovery is allowed. The old Raft log is kept next to the new log. A crash at any
+point leaves either the old or the new log in place, and the next startup asks the operator to repeat an interrupted
+recovery.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ Done: start this node now. Other nodes that are left, and former voters that com
 
 
 def run(invocation: Invocation, environ: Mapping[str, str]) -> int:
-    """Say what a recovery would do, and do it when that is confirmed; returns the exit code. Raises DSDBError."""
+    """Print the recovery plan, carry it out if it is confirmed, and return the exit code. Raises DSDBError."""
     config = load_config(invocation.config_path, environ, invocation.flags)
     meta_dir = config.meta.dir
     identity = load_identity(meta_dir)
@@ -51,7 +52,7 @@ def run(invocation: Invocation, environ: Mapping[str, str]) -> int:
         raise IdentityError(f"{meta_dir} belongs to no member of a cluster: there is nothing to recover")
     if asyncio.run(_runs(config, identity)):
         raise IdentityError(f"this node runs, it answers at {identity.tcp_addr}: stop it first")
-    # Not before: that user may not be able to load what the steps above have loaded.
+    # Drop privileges only now, because the service account may be unable to load what the steps above need.
     become_owner(meta_dir / FILE_NAME)
     with locked(meta_dir / "raft"):
         survey = asyncio.run(_look(config, identity))
@@ -70,7 +71,8 @@ def run(invocation: Invocation, environ: Mapping[str, str]) -> int:
 def _recover(meta_dir: Path, identity: Identity, survey: Survey) -> None:
     state = recovered(survey, time.time_ns())
     keep_aside(meta_dir / "raft", meta_dir / f"raft.before-{state.recovered_ns}")
-    # First: a node whose identity is ahead of its metadata talks to no other voter, and asks to repeat the recovery.
+    # Save the identity first. If it is ahead of the metadata after a crash, the node contacts no other voter and asks
+    # the operator to repeat the recovery.
     renewed = msgspec.structs.replace(
         identity, voters=(identity.tcp_addr,), follows=False, recovered_ns=state.recovered_ns
     )
@@ -91,7 +93,7 @@ def _peers(config: Config, identity: Identity) -> PeerClient:
 
 
 async def _runs(config: Config, identity: Identity) -> bool:
-    """Whether the daemon of this node answers; the lock alone would not tell of one without a vote."""
+    """Return True if this node's daemon responds. The Raft lock alone would not detect a running non-voter."""
     peers = _peers(config, identity)
     try:
         return (await hello(peers, identity.tcp_addr, cluster_id=identity.cluster_id)).uuid == identity.uuid
@@ -102,7 +104,7 @@ async def _runs(config: Config, identity: Identity) -> bool:
 
 
 async def _look(config: Config, identity: Identity) -> Survey:
-    """Read what this node has, and ask every member who it is."""
+    """Read the local metadata, and request the state of every other member."""
     try:
         stored = read_metadata(config.meta.dir)
     except (CorruptData, OSError) as error:
@@ -120,13 +122,13 @@ async def _look(config: Config, identity: Identity) -> Survey:
 
 
 async def _ask(peers: PeerClient, address: str, identity: Identity) -> Witness | None:
-    """What a member answers; None where it is gone, or its machine has another cluster now."""
+    """Return a member's state, or None if it is unreachable or now belongs to another cluster."""
     try:
         answer = await hello(peers, address, cluster_id=identity.cluster_id)
     except (PeerUnreachable, ForeignCluster):
         return None
     except DSDBError:
-        # Something answers there: it counts as present.
+        # A process responded at this address, so treat the member as present.
         return _UNKNOWN
     if answer.cluster_id != identity.cluster_id:
         return None
@@ -134,7 +136,7 @@ async def _ask(peers: PeerClient, address: str, identity: Identity) -> Witness |
 
 
 def _written_ns(meta_dir: Path) -> int:
-    """When the newest metadata were written."""
+    """Return the time at which the metadata files were last modified, in nanoseconds."""
     files = (meta_dir / "raft" / "raft.journal", meta_dir / "raft" / "raft.snap", meta_dir / CACHE_NAME)
     return max((file.stat().st_mtime_ns for file in files if file.exists()), default=0)
 

@@ -1,4 +1,4 @@
-"""Reads configuration and certificates again while the node runs, at SIGHUP (``systemctl reload dsdb``)."""
+"""Reloads the configuration and certificates of a running node on SIGHUP (``systemctl reload dsdb``)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ log = structlog.get_logger("daemon")
 
 
 class Reloading:
-    """``read`` gives the configuration as a start would; certificates are read from the paths of the start."""
+    """Handles reload requests. ``read`` loads the configuration; certificates are reread from their original paths."""
 
     def __init__(self, node: LocalNode, read: Callable[[], Config], renew_certificates: Callable[[], None]) -> None:
         self._node = node
@@ -30,11 +30,11 @@ class Reloading:
         self._wanted = asyncio.Event()
 
     def request(self) -> None:
-        """Read everything again soon; several requests may cause one reading."""
+        """Schedule a reload. Several requests may be coalesced into one reload."""
         self._wanted.set()
 
     async def run(self) -> None:
-        """Do what is requested; runs until cancelled."""
+        """Perform the requested reloads until cancelled."""
         while True:
             await self._wanted.wait()
             self._wanted.clear()

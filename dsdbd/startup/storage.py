@@ -1,4 +1,4 @@
-"""Opens the disks of this node, with hints and shards: at the start, or when a missing disk is back."""
+"""Opens this node's hint queues and shards, at startup or when a missing disk becomes available."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ if TYPE_CHECKING:
 log = structlog.get_logger("daemon")
 _LOOK_FOR_DISK_S = 1.0
 _COUNT_EVERY_S = 60.0
-"""How often the marks of the directories are renewed; by them an older copy of a directory is recognized."""
+"""How often the directory marker files are renewed. They are used to detect an older copy of a directory."""
 
 
 async def open_handoff(services: Services) -> None:
-    """Open the hint queues of earlier runs, unless the configuration turns hints off."""
+    """Open the existing hint queues, unless hinted handoff is disabled."""
     settings = services.node.config.hinted_handoff
     if not settings.enabled or services.handoff.is_open:
         return
@@ -40,7 +40,7 @@ async def open_handoff(services: Services) -> None:
 
 
 async def open_store(services: Services) -> None:
-    """Open the storage in a worker thread; a node without the data role has none."""
+    """Open the store in a worker thread, unless the node has no data role."""
     node, storage, repair = services.node, services.storage, services.repair
     config, loop = node.config, asyncio.get_running_loop()
     if not config.data.enabled:
@@ -52,7 +52,7 @@ async def open_store(services: Services) -> None:
         loop.call_soon_threadsafe(node.fail, wrapped)
 
     def file_format() -> int:
-        # Shards move between nodes as files, and the first release knows the first format only.
+        # Shards are transferred as files, and the first release can read only the first file format.
         return FIRST_FORMAT if node.identity is None or node.identity.format < IDENTITY_FORMAT else FORMAT
 
     def damaged(shard_id: int) -> None:
@@ -101,7 +101,10 @@ def _may_have_lost_types(state: MetaState) -> bool:
 
 
 async def use_disks(services: Services) -> None:
-    """Deliver hints, and open the storage where the start could not: its disk was missing, or its loss is accepted."""
+    """Monitor the disks, start hint delivery, and open the store if that was not possible at startup.
+
+    The store is opened late if its disk was missing, or if the operator has accepted the loss of its data.
+    """
     node, marks, storage = services.node, services.marks, services.storage
     async with asyncio.TaskGroup() as group:
         delivering, counted, counted_s = False, (0, 0), time.monotonic()
@@ -157,7 +160,7 @@ async def _finish_accepting_loss(services: Services, store: Store) -> None:
 
 
 def _end_at_once(reason: str) -> NoReturn:
-    """Stop without another write: below the mount point of a missing disk it would be hidden once the disk is back."""
+    """Exit without writing anything. Data written under the mount point would be hidden once the disk returns."""
     log.error("disk is gone, stopping at once", reason=reason)
     service_manager.explain(reason, os.environ)
     os._exit(1)

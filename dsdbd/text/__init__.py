@@ -1,1 +1,1 @@
-"""Texts of people: as they save, type and paste them, and without passwords where others read them. Pure."""
+"""Pure text utilities: lenient handling of typed or pasted input, and redaction of passwords."""

@@ -1,4 +1,4 @@
-"""Parses the address of a place in a bucket: ``s3://bucket/path?region=…&endpoint_override=…&scheme=http``. Pure."""
+"""Parses an S3 address: ``s3://bucket/path?region=…&endpoint_override=…&scheme=http``. Pure."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _OPTIONS = ("region", "endpoint_override", "scheme")
 
 
 class BucketAddress(NamedTuple):
-    """A bucket, the path in it without slashes at its ends, and how to reach it; empty texts: as AWS tools decide."""
+    """A parsed S3 address. ``path`` has no leading or trailing slash. Empty options use the AWS defaults."""
 
     bucket: str
     path: str
@@ -21,17 +21,17 @@ class BucketAddress(NamedTuple):
     scheme: str = ""
 
     def __str__(self) -> str:
-        """The address without its options, as messages show it."""
+        """Return the address without its options, for use in messages."""
         return f"{SCHEME}{self.bucket}" + (f"/{self.path}" if self.path else "")
 
 
 def is_bucket(text: str) -> bool:
-    """Whether a destination is a bucket, not a directory."""
+    """Return True if a destination is an S3 address and not a directory."""
     return text.lower().startswith(SCHEME)
 
 
 def parse_bucket(text: str) -> BucketAddress:
-    """The parts of an address. Raises ValueError, whose text holds nothing of it, because that may be a password."""
+    """Parse an S3 address. Raises ValueError, whose message omits the address because it may contain a password."""
     parts = urlsplit(text)
     if "@" in parts.netloc:
         raise ValueError(

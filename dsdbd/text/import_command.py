@@ -1,4 +1,4 @@
-"""The command that error messages offer for a directory that the daemon cannot use. Pure."""
+"""Builds the import command that error messages suggest for a directory that the daemon cannot use. Pure."""
 
 from __future__ import annotations
 

@@ -19,9 +19,12 @@ if TYPE_CHECKING:
 
 REDACTED = "[REDACTED]"
 _MAX_DECODINGS = 3
-"""The daemon decodes once. A URL in a statement or in a Referer adds one round, and a careless proxy another."""
+"""The maximum rounds of percent-decoding: one for the daemon, one for a nested URL, and one for a faulty proxy."""
 _MAX_PASSWORDS = 16
-"""Each occurrence of the word may cost a scan to the end. With more of them, everything after the first is hidden."""
+"""The maximum occurrences of "password" to analyse, because each may cost a scan to the end of the string.
+
+If there are more, everything after the first occurrence is redacted.
+"""
 
 _Range = tuple[int, int]
 _FLAGS = re.IGNORECASE | re.DOTALL
@@ -67,7 +70,7 @@ _CLUES = re.compile(
     "pass|pwd|token|secret|auth|api|signature|credential|params|create|alter|:/|:%2f|(?<![g-z])p(?:=|%3d)"
     "|%(?:25|3a[/%]|[46][1-9a-f]|[57][0-9a]|[89a-f])"
 )
-"""A lowercase ASCII string without any of these has no secret, not even after decoding. Most strings have none."""
+"""Matches hints of a secret. A lowercase ASCII string without a match has no secret, even after decoding."""
 _LOGIN = re.compile(r"([?&]p=)[^& \t\r\n]++")
 
 

@@ -1,8 +1,8 @@
-"""Takes in text as people save, type and paste it: encodings, byte-order marks, characters nobody sees. Pure.
+"""Normalizes text that users save, type or paste: encodings, byte-order marks and invisible characters. Pure.
 
-``to_utf8`` and ``utf8_chunks`` are for text that something else reads as bytes, such as line protocol; ``decode_text``
-is for the rest. ``plain_text`` gives a text outside of quotes as it was meant, ``unquoted`` the text within quotes and
-``visible`` one for an error.
+Use ``to_utf8`` and ``utf8_chunks`` for text that is then parsed as bytes, such as line protocol, and ``decode_text``
+otherwise. ``plain_text`` converts typographic characters to ASCII, ``unquoted`` strips surrounding quotes, and
+``visible`` reveals invisible characters in error messages.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ SMART_QUOTED = (
     f"[{_DOUBLE_QUOTES[1:]}](?P<double>[^{_DOUBLE_QUOTES}\n]*)[{_DOUBLE_QUOTES}]"
     f"|[{_SINGLE_QUOTES[1:]}](?P<single>[^{_SINGLE_QUOTES}\n]*)[{_SINGLE_QUOTES}]"
 )
-"""Part of a pattern for ``plain_outside``: a text in the quotes of a word processor."""
+"""A pattern fragment for ``plain_outside`` that matches a string in typographic quotes."""
 _INVISIBLE = re.compile(f"[{_BLANKS}{_WITHOUT_WIDTH}\u2028\u2029\x00-\x08\x0b-\x1f\x7f-\x9f]")
 _PLAIN = (
-    {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)}  # as Chinese and Japanese keyboards give them
+    {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)}  # full-width forms
     | dict.fromkeys(map(ord, _BLANKS), " ")
     | dict.fromkeys(map(ord, _WITHOUT_WIDTH), "")
     | dict.fromkeys(map(ord, _DOUBLE_QUOTES), '"')
@@ -45,7 +45,7 @@ COMMENT_LINES = re.compile(rb"^[ \t]*#.*", re.MULTILINE)
 
 
 class TextError(ValueError):
-    """Bytes that are no text: the line, from 1, and the cause with what to do."""
+    """The input is not valid text. ``line`` is the 1-based line number; ``cause`` gives the reason and a fix."""
 
     def __init__(self, line: int, cause: str) -> None:
         super().__init__(f"line {line}: {cause}")
@@ -57,14 +57,14 @@ _MARKS = ((codecs.BOM_UTF8, "utf-8"), (codecs.BOM_UTF16_LE, "utf-16-le"), (codec
 
 
 def encoding_of(head: bytes) -> tuple[str, int]:
-    """Codec of a text that begins with ``head``, and the length of its byte-order mark."""
+    """Return the codec of a text that starts with ``head``, and the length of its byte-order mark."""
     start = head[:2]
-    if start.isascii() and b"\0" not in start:  # nearly always, and asked for every write
+    if start.isascii() and b"\0" not in start:  # fast path: this runs for every write
         return "utf-8", 0
     for mark, codec in _MARKS:
         if head.startswith(mark):
             return codec, len(mark)
-    # What people write begins with ASCII characters, so that every second byte of UTF-16 is zero there.
+    # Input normally starts with ASCII characters, in which every second byte of UTF-16 is zero.
     even, odd = head[:4:2], head[1:4:2]
     if even and odd:
         if all(even) and not any(odd):
@@ -75,26 +75,26 @@ def encoding_of(head: bytes) -> tuple[str, int]:
 
 
 def to_utf8(content: bytes) -> bytes:
-    """The bytes of a text in UTF-8 without byte-order marks; ``content`` itself if that is what it is.
+    """Convert ``content`` to UTF-8 without byte-order marks. It is returned unchanged if no conversion is needed.
 
-    Marks at the beginning of later lines go as well: joined files have them. Whether UTF-8 is valid is not looked at.
-    Raises TextError for broken UTF-16.
+    Marks at the start of later lines, which occur in concatenated files, are also removed. UTF-8 input is not
+    validated. Raises TextError for invalid UTF-16.
     """
     codec, mark_bytes = encoding_of(content)
     if codec != "utf-8":
         content = b"".join(utf8_chunks([content]))
     elif mark_bytes:
         content = content[mark_bytes:]
-    # A search for one byte takes a tenth of the time.
+    # Searching for a single byte first is ten times faster.
     if b"\xef" in content:
         return content.replace(b"\n" + codecs.BOM_UTF8, b"\n")
     return content
 
 
 def utf8_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """A long text in UTF-8 without the byte-order mark at its beginning; the first chunk has at least four bytes.
+    """Yield the chunks converted to UTF-8, without a leading byte-order mark.
 
-    Raises TextError for broken UTF-16.
+    The first chunk must have at least four bytes. Raises TextError for invalid UTF-16.
     """
     chunks = iter(chunks)
     first = next(chunks, b"")
@@ -117,9 +117,9 @@ def utf8_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def decode_text(content: bytes, *, comments: re.Pattern[bytes] | None = None) -> str:
-    r"""The text of a small file, without byte-order marks and with ``\n`` as line end.
+    r"""Decode a small file, removing byte-order marks and converting line endings to ``\n``.
 
-    Raises TextError for bytes that are no text, unless ``comments`` finds them, on which nothing depends.
+    Raises TextError for invalid bytes, unless they are inside a match of the ``comments`` pattern.
     """
     content = to_utf8(content)
     try:
@@ -135,23 +135,24 @@ def decode_text(content: bytes, *, comments: re.Pattern[bytes] | None = None) ->
 
 
 def unix_lines(text: str) -> str:
-    r"""``text`` with ``\n`` as the only line end."""
+    r"""Return ``text`` with all line endings converted to ``\n``."""
     return text.replace("\r\n", "\n").replace("\r", "\n") if "\r" in text else text
 
 
 def plain_text(text: str) -> str:
-    """``text`` in the characters that were meant: blanks, straight quotes and hyphens, and nothing without a width.
+    """Convert typographic spaces, quotes and dashes to ASCII, and remove zero-width characters.
 
-    For text outside of quotes, where such characters can mean nothing else; within them they may be wanted.
+    Use this only for text outside quotes. Inside quotes, such characters may be intentional.
     """
     return text if text.isascii() else text.translate(_PLAIN)
 
 
 def plain_outside(quoted: re.Pattern[str], text: str) -> str:
-    """``text`` as ``plain_text`` gives it, but for what ``quoted`` finds: that stays, with straight quotes around it.
+    """Apply ``plain_text`` to everything outside the matches of ``quoted``.
 
-    ``quoted``: strings and so on in the language of the text, or SMART_QUOTED. Where only a part of a match stays, the
-    group ``rest`` has it, and ``before`` what is in front of it.
+    ``quoted`` matches the string literals and similar tokens of the text's language, and may include SMART_QUOTED.
+    Matches are kept, but their typographic quotes become straight quotes. To keep only part of a match, capture that
+    part in the group ``rest`` and the text before it in the group ``before``.
     """
     parts: list[str] = []
     at = 0
@@ -171,12 +172,12 @@ def plain_outside(quoted: re.Pattern[str], text: str) -> str:
 
 
 def trimmed(text: str) -> str:
-    """``text`` without blanks and characters without a width at its ends."""
+    """Return ``text`` without leading and trailing whitespace and zero-width characters."""
     return text.strip(_AROUND)
 
 
 def unquoted(text: str) -> str:
-    """``text`` without what surrounds it: blanks, characters without a width, and one pair of quotes of any form."""
+    """Return ``text`` without surrounding whitespace, zero-width characters and one pair of quotes of any style."""
     text = trimmed(text)
     for quotes in (_DOUBLE_QUOTES, _SINGLE_QUOTES):
         if len(text) > 1 and text[0] in quotes and text[-1] in quotes:
@@ -185,27 +186,27 @@ def unquoted(text: str) -> str:
 
 
 def typed_words(words: Iterable[str]) -> list[str]:
-    """The words of a command line; web pages turn the hyphens before a flag into a dash, and the blank behind it."""
+    """Repair arguments pasted from a web page, which may have a dash before a flag and a no-break space after it."""
     flags = [f"-{word[1:]}" if word[:1] in _DASHES else word for word in words]
     return [part for word in flags for part in (_FLAG_AND_VALUE.findall(word) or [(word,)])[0]]
 
 
 def first_invisible(text: str) -> str:
-    """Number and name of the first character that nobody sees; empty where there is none."""
+    """Return the code point and name of the first invisible character, or an empty string if there is none."""
     found = _INVISIBLE.search(text)
     return character_name(found[0]) if found else ""
 
 
 def visible(text: str) -> str:
-    """``text`` for an error: a character that nobody sees is shown as ``<U+00A0 NO-BREAK SPACE>``."""
+    """Return ``text`` with each invisible character spelled out, as in ``<U+00A0 NO-BREAK SPACE>``."""
     return _INVISIBLE.sub(lambda found: f"<{character_name(found[0])}>", text)
 
 
 def visible_in_json(text: str) -> str:
-    """``text`` for an error in JSON, which itself shows the control characters of ASCII."""
+    """Apply ``visible`` unless ``text`` is ASCII, whose control characters JSON already escapes."""
     return text if text.isascii() else visible(text)
 
 
 def character_name(character: str) -> str:
-    """Number and name of a character: ``U+00A0 NO-BREAK SPACE``."""
+    """Return the code point and name of a character, such as ``U+00A0 NO-BREAK SPACE``."""
     return f"U+{ord(character):04X} {unicodedata.name(character, 'control character')}"

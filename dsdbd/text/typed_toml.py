@@ -1,4 +1,4 @@
-"""Reads TOML as people type and paste it: words without quotes, typographic quotes, invisible characters. Pure."""
+"""Repairs common errors in hand-written TOML: missing quotes, typographic quotes and invisible characters. Pure."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ _QUOTES = re.compile(r"""["']""")
 
 
 def meant_toml(text: str) -> str:
-    """The TOML that ``text`` was meant to be, line by line; ``text`` itself if it is TOML.
+    """Return ``text`` repaired line by line, or unchanged if it is already valid TOML.
 
-    A line that can mean several things stays as it is, so that the parser names it.
+    An ambiguous line is left unchanged, so that the parser reports it.
     """
     return text if _is_toml(text) else "\n".join(map(_meant_line, text.split("\n")))
 
@@ -29,12 +29,12 @@ def _is_toml(text: str) -> bool:
     except tomli.TOMLDecodeError:
         return False
     except (ValueError, RecursionError):
-        return True  # but for a number that is too long, or lists within lists
+        return True  # valid syntax, but a huge number or deeply nested lists
     return True
 
 
 def quote(text: str) -> str:
-    """A TOML basic string."""
+    """Return ``text`` as a TOML basic string."""
     return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007f")
 
 
@@ -43,7 +43,7 @@ def _meant_line(line: str) -> str:
     if plain.strip()[:1] in ("", "[", "#"):
         return plain
     if plain.startswith("```"):
-        return ""  # around a file that was copied from a chat
+        return ""  # a Markdown code fence that was pasted with the file
     key = plain.partition("=")[0].strip()
     value = _VALUE.match(line)
     if value is None or _KEY.fullmatch(key) is None or _is_toml(line):
@@ -53,8 +53,8 @@ def _meant_line(line: str) -> str:
 
 
 def _meant_value(value: str) -> str:
-    """A value of one line as TOML; empty where it can mean several things, or goes on in the next line."""
-    # A number sign within quotes begins no comment.
+    """Return a single-line value as valid TOML, or an empty string if it is ambiguous or continues on the next line."""
+    # A "#" inside quotes does not start a comment.
     for text in (value, _COMMENT.sub("", value)):
         text = text.rstrip(" ;,")
         plain = plain_text(text).strip()

@@ -175,7 +175,7 @@ def _page(client: Client, path: str) -> str:
 
 
 def _add_machine(report: Report, options: ReportOptions, environ: Mapping[str, str]) -> Config | None:
-    """What is on this machine where its node does not tell it; returns the configuration if it can be read."""
+    """Add the local files that the node did not provide. Return the configuration, or None if it is unavailable."""
     report.missing.pop("configuration, log, machine", None)
     try:
         log = last_lines(options.log)

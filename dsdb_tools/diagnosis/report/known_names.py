@@ -1,4 +1,4 @@
-"""The names that `dsdb report -anonymous` replaces, by what they are names of."""
+"""Collects the names that `dsdb report -anonymous` replaces, grouped by kind."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _TIMEOUT_S = 60.0
 
 
 def names_of_node(client: Client) -> dict[str, set[str]]:
-    """Those that a running node knows. Raises ShellError where it does not tell them."""
+    """Return the host, user, database and measurement names from a running node. Raises ShellError on failure."""
 
     def listed(statement: str, database: str = "") -> set[str]:
         response = client.query(statement, database=database, timeout_s=_TIMEOUT_S)
@@ -29,7 +29,7 @@ def names_of_node(client: Client) -> dict[str, set[str]]:
             raise ShellError(f"-anonymous: the names to replace cannot be had: {error}")
         return set(response.first_column())
 
-    # For administrators only, as all that follows.
+    # This statement and the following requests require administrator privileges.
     users = listed("SHOW USERS")
     databases = listed("SHOW DATABASES") - {INTERNAL_DATABASE}
     _, status = client.get_document("/cluster/status", _TIMEOUT_S)
@@ -43,7 +43,7 @@ def names_of_node(client: Client) -> dict[str, set[str]]:
 
 
 def stored_names(meta_dir: Path) -> dict[str, set[str]]:
-    """Those in the metadata of a stopped node. Raises ShellError where they cannot be read."""
+    """Return the names in a stopped node's metadata. Raises ShellError if the metadata cannot be read."""
     try:
         state = read_metadata(meta_dir).state
     except OSError as error:

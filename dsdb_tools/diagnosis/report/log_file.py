@@ -1,4 +1,4 @@
-"""Reads the end of the log on this machine: the file of the service, else the journal of systemd."""
+"""Reads the tail of the local daemon log, from the service's log file or otherwise from the systemd journal."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 _READ_BYTES = 32 << 20
-"""Of the file: nearly all of it may be about requests, which are left out."""
+"""How much of the log file to read. Nearly all of it may be access log lines, which are discarded."""
 _JOURNAL = ("-u", "dsdb", "-o", "cat", "-n", "20000", "--no-pager", "-q")
 _JOURNAL_TIMEOUT_S = 20.0
 _HUMAN_REQUEST = re.compile(r"(?>.*?\[info\s*\]).*\[(?:http|query)\]")
 
 
 def last_lines(path: Path) -> list[str]:
-    """The last lines without those of requests, oldest first, about as many as a node holds in memory.
+    """Return the last log lines, oldest first, excluding the access log, up to MAX_RECENT_LOG_CHARS.
 
-    Raises OSError where there is neither a file nor a journal that can be read.
+    Raises OSError if neither the file nor the journal can be read.
     """
     try:
         with path.open("rb") as file:
@@ -49,7 +49,7 @@ def _journal() -> list[str]:
     if program is None:
         return []
     try:
-        done = subprocess.run(  # noqa: S603 - it is the system's own program, with constant arguments
+        done = subprocess.run(  # noqa: S603 - a system program with constant arguments
             [program, *_JOURNAL], capture_output=True, timeout=_JOURNAL_TIMEOUT_S, check=False
         )
     except subprocess.TimeoutExpired:

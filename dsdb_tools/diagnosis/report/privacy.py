@@ -1,7 +1,7 @@
-"""Removes from the texts of a report what is nobody else's business: secrets, values of points, on request also names.
+"""Removes private data from a report: secrets, point values and, on request, names. Pure.
 
-``dsdbd.text.redaction`` knows what a password looks like; here each text of a document is given to it by itself,
-because it hides the rest of a text that it cannot read. Pure.
+``dsdbd.text.redaction`` detects passwords. Each string of a document is passed to it separately, because it redacts the
+rest of any string that it cannot parse.
 """
 
 from __future__ import annotations
@@ -17,26 +17,27 @@ from dsdbd.text.redaction import REDACTED, redact
 
 _QUERIES = "queries.json"
 _SHORTEST_SECRET = 4
-"""Removing a shorter one everywhere would make the report unreadable, and tell it."""
+"""The minimum length of a secret to remove. Removing a shorter secret would garble the report and reveal the secret."""
 _POINT = re.compile(r"(unable to parse )'.*'", re.DOTALL)
 _POINT_KEY = "example"
-"""Key of a log line with a line or packet that could not be read."""
+"""The log key that holds a line or packet that could not be parsed."""
 _ADDRESS = re.compile(
     r"(?<![\w.:-])\d{1,3}(?:\.\d{1,3}){3}(?!\w|\.\d)|(?<![\w.:])(?=[0-9a-f:]*::|(?:[0-9a-f]+:){7})[0-9a-f:]{3,}",
     re.IGNORECASE,
 )
 _URL_HOST = re.compile(r"(://(?:[^/\s@]*@)?)([^/:\s\"'\[\]]+)")
 _WORD = re.compile(r"[\w-]+")
-_KEPT = frozenset({"127.0.0.1", "0.0.0.0", "::1", "localhost"})  # noqa: S104 - names that say nothing
+_KEPT = frozenset({"127.0.0.1", "0.0.0.0", "::1", "localhost"})  # noqa: S104 - not identifying
 
 
 class Pseudonyms:
-    """Replaces names and addresses, each by the same word everywhere."""
+    """Replaces each name and address with a consistent pseudonym."""
 
     def __init__(self, names: Mapping[str, Iterable[str]], ordinary: Iterable[str] = ()) -> None:
-        """``names`` by what they are names of, such as ``database``.
+        """Assign pseudonyms to ``names``, which are grouped by kind, such as ``database``.
 
-        A name that is one of the ``ordinary`` texts, or a word in them, stays: `disk` tells nothing, and is everywhere.
+        A name that occurs as a word in one of the ``ordinary`` strings is kept: a name such as `disk` reveals nothing
+        and appears throughout a report.
         """
         self._words: dict[str, str] = {}
         self._addresses: dict[str, str] = {}
@@ -44,12 +45,12 @@ class Pseudonyms:
         for kind, known in names.items():
             for number, name in enumerate(sorted(set(known) - kept), 1):
                 self._words.setdefault(name, f"{kind}-{number}")
-        # Names of several words need a search of their own.
+        # Names that consist of several words need a separate search.
         long = sorted((name for name in self._words if not _WORD.fullmatch(name)), key=len, reverse=True)
         self._long = re.compile("|".join(rf"(?<![\w-]){re.escape(name)}(?![\w-])" for name in long)) if long else None
 
     def replace(self, text: str) -> str:
-        """The text without the names and the addresses."""
+        """Return the text with names and addresses replaced by pseudonyms."""
         if self._long is not None:
             text = self._long.sub(lambda found: self._words[found[0]], text)
         text = _URL_HOST.sub(lambda found: found[1] + self._address(found[2]), text)
@@ -94,13 +95,13 @@ def _without_statement_literals(name: str, text: str) -> str:
 
 
 def clean_file(name: str, text: str, clean: Callable[[str], str]) -> str:
-    """A file of a report with every text in it cleaned: those of a JSON document one by one, else line by line."""
+    """Return a report file with ``clean`` applied to each JSON string, or to each line if the file is not JSON."""
     text = _without_statement_literals(name, text)
     if name.endswith(".json"):
         try:
             return json.dumps(_clean_document(json.loads(text), clean), indent=2, ensure_ascii=False) + "\n"
         except ValueError:
-            pass  # a page of a proxy
+            pass  # not JSON, such as a proxy's error page
     return "".join(f"{_clean_line(line, clean)}\n" for line in text.removesuffix("\n").split("\n") if text)
 
 
