@@ -213,7 +213,7 @@ async def serve(read_config: Callable[[], Config], config: Config, marks: DiskMa
         await network.start(applications)
         await pgsql.start()
         node.progress.on_change = lambda sentence: _tell(service_manager.status("waiting: " + sentence))
-        _tell(service_manager.READY + "\n" + service_manager.status("answering; becoming a member"))
+        _tell(service_manager.READY + "\n" + service_manager.status("serving HTTP; joining the cluster"))
         tasks.append(asyncio.create_task(_live(services, network, applications, inputs), name="live"))
         tasks.append(asyncio.create_task(node.loop_lag.watch(), name="loop-lag"))
         tasks.append(asyncio.create_task(services.activity.run(), name="activity"))

@@ -24,40 +24,40 @@ dsdbd is the daemon of DSDB, a clustered time series database.
 usage: dsdbd [command] [flags]
 
 commands:
-  run         start this node; the command if none is given
-  config      print the configuration that would be in force, as a file
-  recover     when most meta nodes are lost for ever: let this node, which is stopped, go on without them
-  backup      copy a running cluster to a directory; dsdbd backup -h tells more
-  restore     write a backup into a running cluster; dsdbd restore -h tells more
-  report      pack what a question to others needs into one file; dsdbd report -h tells more
-  doctor      measure what this machine has against what a node needs; dsdbd doctor -h tells more
+  run         start this node (the default command)
+  config      print the effective configuration as a TOML file
+  recover     let this stopped node continue alone after most meta nodes are permanently lost
+  backup      back up a running cluster to a directory; see dsdbd backup -h
+  restore     restore a backup into a running cluster; see dsdbd restore -h
+  report      collect diagnostics into an archive for a bug report; see dsdbd report -h
+  doctor      check this host and its node for problems; see dsdbd doctor -h
   version     print the version
-  help        print this text
+  help        print this help
 
-flags of run, config and recover:
+flags for run, config and recover:
   -config FILE     read the settings from FILE; for root, the default is the service's /etc/dsdb/dsdb.conf
-  -join ADDRESSES  join the cluster of these members: host:8091, separated by commas
-  -invitation TEXT what dsdb node invite prints; brings the cluster secret to a new node
-  -hostname NAME   name under which other nodes reach this one
-  -cluster FILE    form or join the cluster whose machines FILE names; -hostname is the name of this one there
+  -join ADDRESSES  join the cluster through these members: a comma-separated list of host:8091
+  -invitation TEXT the token from dsdb node invite, with which a new node obtains the cluster secret
+  -hostname NAME   host name that other nodes use to reach this node
+  -cluster FILE    form or join the cluster that FILE describes; -hostname selects this host's entry
 
-flags of run:
-  -pidfile FILE    write the process id to FILE
+flags for run:
+  -pidfile FILE    write the process ID to FILE
   -accept-lost-data NUMBER
-                   go on without points that a lost disk had; a refused start names the number
+                   start without the points that were on a lost disk; the startup error shows the NUMBER
 
-flag of recover:
-  -yes             do it; without this flag it says what it would do, and asks on a terminal
+flags for recover:
+  -yes             recover without confirmation; otherwise the plan is printed and a terminal prompts to confirm
 
-flag of config:
-  -packaged        print the configuration of the packages, with directories below /var/lib/dsdb
+flags for config:
+  -packaged        print the packages' configuration, with directories under /var/lib/dsdb
 
-A flag may have one or two hyphens; its value follows it, or stands behind "=".
-Environment variables such as DSDB_META_DIR override the file, flags override both.
+A flag may start with one or two hyphens. Its value is the next argument, or follows "=".
+Environment variables such as DSDB_META_DIR override the file, and flags override both.
 """
 
 _USAGE = "Run 'dsdbd help' for usage"
-_BRACKETS = "square brackets only mark optional words in the guide; leave them out"
+_BRACKETS = "square brackets only mark optional parts in the documentation; remove them"
 
 
 class Command(StrEnum):

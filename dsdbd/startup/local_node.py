@@ -54,8 +54,8 @@ async def make_local_node(config: Config) -> LocalNode:
         _refuse_lost_shards(identity, config)
     if identity is None and not config.meta.enabled and not config.join:
         raise ConfigError(
-            "server not set to join existing cluster must run also as a meta node: set [meta] enabled = true, or name "
-            "members with -join"
+            "server not set to join existing cluster must run also as a meta node: set [meta] enabled = true, or "
+            "list members with -join"
         )
     identity = await accept_invitation(config, identity)
     secret = resolve_secret(

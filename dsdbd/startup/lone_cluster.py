@@ -68,9 +68,9 @@ def _lay_aside(config: Config) -> None:
                 fsync_dir(path.parent)
         except OSError as error:
             raise IdentityError(
-                f"this node ran alone before, has stored nothing, and is to join others now, but {error.filename} "
-                f"cannot get another name: {error.strerror}. Move what is in {', '.join(map(str, found))} to another "
-                "place, and start it again"
+                "this node previously ran alone without storing data and must now join a cluster, but "
+                f"{error.filename} cannot be renamed: {error.strerror}. Move the contents of "
+                f"{', '.join(map(str, found))} elsewhere, and restart the node"
             ) from error
     make_dirs(config.meta.dir)
     log.warning(

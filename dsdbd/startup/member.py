@@ -85,7 +85,7 @@ async def _register_founder(node: LocalNode) -> Identity:
             break
         except (NoLeader, OutcomeUnknown) as error:
             # Every step is idempotent: repeating a registration returns the same IDs.
-            node.progress.say(f"waiting for this node to lead its cluster: {error.message}")
+            node.progress.say(f"waiting for this node to become the leader: {error.message}")
     final = msgspec.structs.replace(node.identity, phase=Phase.MEMBER, meta_id=meta_id, data_id=data_id, format=FORMAT)
     await asyncio.to_thread(save_identity, node.config.meta.dir, final)
     return final

@@ -38,7 +38,9 @@ def run(invocation: Invocation, config: Config, serve: Serve) -> int:
         raise
     except Exception:
         log.exception("internal error, shutting down")
-        service_manager.explain("internal error, shutting down; please report what the log says", os.environ)
+        service_manager.explain(
+            "internal error, shutting down; please report it and include the daemon log", os.environ
+        )
         return 1
     return 0
 

@@ -38,8 +38,8 @@ if TYPE_CHECKING:
 
 _UNKNOWN = Witness(0)
 _DONE = """\
-Done: start this node now. Other nodes that are left, and former voters that come back, join it by themselves.
-"dsdb node replace" takes those out of the cluster that are lost for ever.
+Done: start this node now. Surviving nodes, and previous voters that come back, rejoin it automatically.
+Use "dsdb node replace" to remove the nodes that are permanently lost.
 """
 
 
@@ -49,9 +49,9 @@ def run(invocation: Invocation, environ: Mapping[str, str]) -> int:
     meta_dir = config.meta.dir
     identity = load_identity(meta_dir)
     if identity is None or identity.phase is not Phase.MEMBER:
-        raise IdentityError(f"{meta_dir} belongs to no member of a cluster: there is nothing to recover")
+        raise IdentityError(f"{meta_dir} does not belong to a cluster member: there is nothing to recover")
     if asyncio.run(_runs(config, identity)):
-        raise IdentityError(f"this node runs, it answers at {identity.tcp_addr}: stop it first")
+        raise IdentityError(f"this node is running at {identity.tcp_addr}: stop it first")
     # Drop privileges only now, because the service account may be unable to load what the steps above need.
     become_owner(meta_dir / FILE_NAME)
     with locked(meta_dir / "raft"):
@@ -61,7 +61,7 @@ def run(invocation: Invocation, environ: Mapping[str, str]) -> int:
             raise IdentityError(reason)
         write_output(consequences(survey, _written_ns(meta_dir)))
         if not invocation.yes and not _is_confirmed():
-            write_output("Nothing was changed. With -yes it is done.\n")
+            write_output("Nothing was changed. Pass -yes to run the recovery.\n")
             return 1
         _recover(meta_dir, identity, survey)
     write_output(_DONE)
@@ -144,6 +144,6 @@ def _written_ns(meta_dir: Path) -> int:
 def _is_confirmed() -> bool:
     if not sys.stdin.isatty():
         return False
-    sys.stdout.write("Let this node go on alone? Type yes: ")
+    sys.stdout.write("Continue with this node as the only voter? Type yes: ")
     sys.stdout.flush()
     return sys.stdin.readline().strip().lower() in ("y", "yes")

@@ -35,20 +35,20 @@ def parse_bucket(text: str) -> BucketAddress:
     parts = urlsplit(text)
     if "@" in parts.netloc:
         raise ValueError(
-            "credentials do not belong into the address, which others may read; set AWS_ACCESS_KEY_ID and "
-            "AWS_SECRET_ACCESS_KEY, or write them into ~/.aws/credentials"
+            "the address must not contain credentials, because other users may see it; set AWS_ACCESS_KEY_ID and "
+            "AWS_SECRET_ACCESS_KEY, or put the credentials in ~/.aws/credentials"
         )
     if _BUCKET.fullmatch(parts.netloc) is None:
-        raise ValueError("no name of a bucket; write s3://bucket/path")
+        raise ValueError("missing or invalid bucket name; use s3://bucket/path")
     if parts.fragment:
-        raise ValueError('"#" has no meaning here; write s3://bucket/path')
+        raise ValueError('"#" is not allowed in the address; use s3://bucket/path')
     options = dict(parse_qsl(parts.query, keep_blank_values=True))
     if unknown := options.keys() - set(_OPTIONS):
-        raise ValueError(f"unknown option {min(unknown)}; there are {', '.join(_OPTIONS)}")
+        raise ValueError(f"unknown option {min(unknown)}; valid options are {', '.join(_OPTIONS)}")
     scheme = options.get("scheme", "")
     if scheme not in ("", "http", "https"):
-        raise ValueError("not a scheme; write scheme=http or scheme=https")
+        raise ValueError("invalid scheme; use scheme=http or scheme=https")
     path = "/".join(part for part in unquote(parts.path).split("/") if part)
     if ".." in path.split("/"):
-        raise ValueError('".." has no meaning in a bucket; write the whole path')
+        raise ValueError('".." is not allowed in a bucket path; use the full path')
     return BucketAddress(parts.netloc, path, options.get("region", ""), options.get("endpoint_override", ""), scheme)

@@ -170,7 +170,7 @@ def _page(client: Client, path: str) -> str:
     # An ill node tells its health with 503.
     if answer.status >= 400 and path != _PAGES["health.json"]:
         hint = "; give -username and -password of an administrator" if answer.status in (401, 403) else ""
-        raise ShellError(f"{client.endpoint.url} refuses {path.partition('?')[0]} with {answer.status}{hint}")
+        raise ShellError(f"{client.endpoint.url} rejected {path.partition('?')[0]} with status {answer.status}{hint}")
     return text
 
 
@@ -181,14 +181,16 @@ def _add_machine(report: Report, options: ReportOptions, environ: Mapping[str, s
         log = last_lines(options.log)
     except OSError as error:
         log = []
-        report.missing[LOG] = f"{options.log}: {error.strerror}; -log names another file"
+        report.missing[LOG] = f"{options.log}: {error.strerror}; use -log to specify another file"
     try:
         config = machine_config(options.config, Flags(), environ, port=options.server.port or DEFAULT_PORT)
     except ConfigError as error:
         report.files |= {"configuration-mistakes.txt": error.message, **machine_files(log)}
         return None
     if config.source is None and not changed_settings(config) and not config.meta.dir.exists():
-        report.missing["configuration.toml"] = "this machine has none, nor data in the usual place; -config names it"
+        report.missing["configuration.toml"] = (
+            "this host has no configuration file and no data in the default location; specify the file with -config"
+        )
         report.files |= machine_files(log)
         return None
     report.files |= node_files(config, log)

@@ -26,7 +26,7 @@ def names_of_node(client: Client) -> dict[str, set[str]]:
     def listed(statement: str, database: str = "") -> set[str]:
         response = client.query(statement, database=database, timeout_s=_TIMEOUT_S)
         if error := response.first_error():
-            raise ShellError(f"-anonymous: the names to replace cannot be had: {error}")
+            raise ShellError(f"-anonymous: cannot list the names to replace: {error}")
         return set(response.first_column())
 
     # This statement and the following requests require administrator privileges.
