@@ -1,8 +1,10 @@
-"""Nodes know and call each other: what a node knows of itself, membership, requests between nodes, clocks and disks.
+"""Cluster infrastructure: local node state, membership, RPC between nodes, clocks and disk checks.
 
-``local_node`` holds what a node knows before any of its services exists; ``membership`` forms the cluster and finds out
-which peers are up; ``rpc`` sends signed requests in lanes, so that no kind of traffic delays another; ``clocks`` gives
-versions to writes; ``disks`` tells this node's directories from empty, foreign and older ones; ``shard_map`` says who
-owns which shard. Ownership and votes are facts of the metadata: what a node finds out by itself only decides whom to
-ask first, where hints are stored at once, and which nodes new shards avoid.
+``local_node`` holds the state that exists before any service starts. ``membership`` forms the cluster and detects which
+peers are up. ``rpc`` sends signed requests in separate lanes, so that one kind of traffic cannot delay another.
+``clocks`` assigns versions to writes. ``disks`` detects empty, foreign and stale directories. ``shard_map`` maps shards
+to owners.
+
+Only the metadata determines shard ownership and voters. A node's local view of its peers only decides which peer to try
+first, when to store hints immediately, and which nodes new shards avoid.
 """

@@ -1,6 +1,6 @@
-"""Registry of the health checks of this node: each component registers its own.
+"""The registry in which each component of this node registers its health checks.
 
-A check has a name that does not change, so that programs can tell one fault from another; its sentence is for people.
+Each check has a stable name for monitoring tools and a human-readable message.
 """
 
 from __future__ import annotations
@@ -28,15 +28,15 @@ class HealthRegistry:
         self._checks: list[Callable[[], Iterable[Check]]] = []
 
     def register(self, checks: Callable[[], Iterable[Check]]) -> None:
-        """Add the checks of a component; the function gives those that fail now."""
+        """Register a function that returns a component's currently failing checks."""
         self._checks.append(checks)
 
     def register_warnings(self, name: str, problems: Callable[[], Iterable[str]]) -> None:
-        """Add a component whose problems are warnings of one check."""
+        """Register a function whose messages are reported as warnings of the check ``name``."""
         self.register(lambda: [Check(name, WARN, message) for message in problems()])
 
     def failed(self) -> list[Check]:
-        """The failed checks, failures before warnings; empty when the node is healthy."""
+        """Return the failed checks, failures before warnings; the list is empty if the node is healthy."""
         found = [check for checks in self._checks for check in checks() if check.status != NOTICE]
         return sorted(found, key=lambda check: check.status != FAIL)
 

@@ -1,4 +1,4 @@
-"""Progress of a node that is about to join or found a cluster."""
+"""Progress reporting for a node that is joining or bootstrapping a cluster."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ if TYPE_CHECKING:
 log = structlog.get_logger("formation")
 _SAY_AGAIN_S = 30.0
 _MAX_REMEMBERED = 64
-"""Sentences that are remembered so that they are not logged again at once; a node waits for fewer things."""
+"""The maximum number of messages tracked to suppress repeated log lines."""
 
 
 class JoinProgress(msgspec.Struct):
-    """What the node waits for, for ``/health``, ``/cluster/hello`` and the log."""
+    """The reason why the node is waiting, as shown in ``/health``, ``/cluster/hello`` and the daemon log."""
 
     waiting: str = "starting"
     heard: frozenset[str] = frozenset()
@@ -26,9 +26,9 @@ class JoinProgress(msgspec.Struct):
     _said_s: dict[str, float] = msgspec.field(default_factory=dict)
 
     def say(self, sentence: str) -> None:
-        """Report what the node waits for; logs each sentence at once and then every 30 s at most.
+        """Report why the node is waiting, logging each message immediately and then at most every 30 s.
 
-        Also when several alternate: a node that asks three others gets three reasons in every round.
+        The limit applies per message, because a node that contacts three peers gets three reasons in every round.
         """
         now_s = asyncio.get_running_loop().time()
         if sentence != self.waiting:

@@ -1,4 +1,4 @@
-"""What a node knows before any of its services exists: configuration, clock, names, metadata, client for peers."""
+"""The node state that exists before any service starts: configuration, clock, addresses, metadata, RPC client."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ if TYPE_CHECKING:
 
 
 class Addresses(msgspec.Struct, frozen=True):
-    """The addresses at which other nodes reach this one, each ``host:port``; empty for a service it does not run.
+    """This node's advertised ``host:port`` addresses; an address is empty if the service is disabled.
 
-    ``http`` is that of the API, ``data_http`` the same on a node that stores points.
+    ``http`` is the address of the HTTP API. ``data_http`` equals ``http`` on a data node.
     """
 
     tcp: str
@@ -41,13 +41,12 @@ class Addresses(msgspec.Struct, frozen=True):
 
 
 class LocalNode(msgspec.Struct, dict=True):
-    """One daemon. ``identity`` is None until the node has founded or chosen a cluster.
+    """The shared state of one daemon. ``identity`` is None until the node has bootstrapped or chosen a cluster.
 
-    ``config`` is replaced when the daemon reads its configuration again: code that uses a setting marked
-    ``RELOADED`` reads it from here each time.
+    ``config`` is replaced on reload, so code that uses a setting marked ``RELOADED`` must read it from here each time.
 
-    ``fatal`` resolves with the error that ends the daemon, or with None when it is asked to stop. ``warnings``: what is
-    wrong with the configuration, until the node is started with a better one.
+    ``fatal`` resolves with the error that stops the daemon, or with None on a requested shutdown. ``warnings`` lists
+    configuration problems that persist until the node is restarted.
     """
 
     config: Config
@@ -68,7 +67,7 @@ class LocalNode(msgspec.Struct, dict=True):
     loop_lag: LoopLag = msgspec.field(default_factory=LoopLag)
 
     def __post_init__(self) -> None:
-        """Note the start of the process, derive the memory budget, and index the shards."""
+        """Record the process start time, derive the memory budget, and index the shards."""
         self.started_ns = self.clock.now_ns()
         self._started_s = time.monotonic()
         self._saving_identity = asyncio.Lock()
@@ -79,12 +78,12 @@ class LocalNode(msgspec.Struct, dict=True):
 
     @property
     def uptime_s(self) -> float:
-        """Seconds since the start, by a monotonic clock."""
+        """The seconds since startup, measured with a monotonic clock."""
         return time.monotonic() - self._started_s
 
     @property
     def cluster_id(self) -> str:
-        """The cluster this node belongs to or is joining; empty before that."""
+        """The ID of the cluster that this node belongs to or is joining, or "" if there is none yet."""
         return "" if self.identity is None else self.identity.cluster_id
 
     @property
@@ -94,20 +93,20 @@ class LocalNode(msgspec.Struct, dict=True):
 
     @property
     def may_found(self) -> bool:
-        """Whether the node may found a cluster: it has a vote, and no cluster file names another one for it."""
+        """Whether this node may bootstrap a cluster: it is a meta node, and the cluster file does not forbid it."""
         file = self.config.cluster_file
         return bool(self.addresses.meta_http) and (file is None or file.may_found)
 
     @property
     def data_id(self) -> int | None:
-        """The node's number as an owner of shards; None without the data role."""
+        """This node's data node ID, or None if it does not have the data role."""
         return None if self.identity is None else self.identity.data_id
 
     @property
     def members(self) -> set[str]:
-        """Uuids of all nodes of the cluster, this one included.
+        """The UUIDs of all nodes in the cluster, including this node.
 
-        As ``metadata`` names them: a node that has just started needs a barrier before it.
+        The set comes from the local metadata, so a node that has just started needs a read barrier first.
         """
         return {self.uuid, *(one.uuid for one in self.metadata.state.nodes)}
 
@@ -124,7 +123,7 @@ class LocalNode(msgspec.Struct, dict=True):
     async def save_identity(self, **changes: object) -> None:
         """Store the current ``identity``; ``changes`` apply only to the file. Raises OSError.
 
-        Concurrent calls take turns, and each reads the identity in its turn, so the newest state is stored last.
+        Concurrent calls are serialized, and each reads the identity under the lock, so the newest state is stored last.
         """
         async with self._saving_identity:
             assert self.identity is not None
@@ -132,6 +131,6 @@ class LocalNode(msgspec.Struct, dict=True):
             await asyncio.to_thread(save_identity, self.config.meta.dir, stored)
 
     def fail(self, error: DSDBError) -> None:
-        """End the daemon with this error; the first one counts. Call it on the event loop."""
+        """Stop the daemon with ``error``; only the first error is reported. Call this on the event loop."""
         if not self.fatal.done():
             self.fatal.set_result(error)

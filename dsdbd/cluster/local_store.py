@@ -20,9 +20,10 @@ if TYPE_CHECKING:
 
 
 class LocalStore:
-    """``opened`` is the engine: None while it opens, while a disk is missing, and on a node without the data role.
+    """Holds this node's storage engine and reports its health.
 
-    ``progress``: how far opening has come. ``losses``: the unresolved consequences of accepted disk losses.
+    ``opened`` is the engine, or None while it is opening, while a disk is missing, or if the node has no data role.
+    ``progress`` describes how far opening has got. ``losses`` tracks unresolved consequences of accepted disk losses.
     """
 
     def __init__(self, node: LocalNode, marks: DiskMarks) -> None:
@@ -35,7 +36,7 @@ class LocalStore:
 
     @property
     def waiting(self) -> str:
-        """Why this node cannot store points yet; empty when it can or has no data role."""
+        """The reason why this node cannot store points yet, or "" if it can or if it has no data role."""
         if self.opened is not None or not self._node.config.data.enabled:
             return ""
         lost = dict.fromkeys(text for kind, text in self._marks.problems.items() if kind != "hh")
@@ -49,7 +50,7 @@ class LocalStore:
         return self.waiting or "this node stores no points"
 
     def require(self) -> Store:
-        """The engine. Raises Unavailable while ``opened`` is None."""
+        """Return the storage engine, or raise Unavailable if it is not open."""
         if self.opened is None:
             raise Unavailable(self.refusal)
         return self.opened
@@ -62,7 +63,7 @@ class LocalStore:
         if marks.old_metadata:
             yield Check("metadata", WARN, marks.old_metadata)
         hints = marks.problems.get("hh", "")
-        # Directories that are alike share a sentence.
+        # Directories in the same situation share one message.
         if hints not in waiting:
             yield Check("handoff", WARN, hints)
         yield from (Check("lost", WARN, message) for message in self._loss_warnings())
@@ -75,7 +76,7 @@ class LocalStore:
                 yield Check("storage", WARN, problem)
 
     def _loss_warnings(self) -> Iterator[str]:
-        """Yield a message for each unacknowledged loss; a shard that was dropped or has expired no longer counts."""
+        """Yield a message for each unacknowledged loss, ignoring shards that were dropped or have expired."""
         if self._node.data_id is None:
             return  # the administrator has removed the data role, and with it every replica of this node
         losses = self.losses

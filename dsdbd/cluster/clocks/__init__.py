@@ -1,6 +1,7 @@
-"""Time and versions in a cluster.
+"""Cluster time and write versions.
 
-Every write and delete has a version from its coordinator's hybrid logical clock: nanoseconds whose lowest ten bits are
-the number of the node, so that no two nodes give the same one. A ceiling on disk keeps versions growing over restarts.
-``agreed_time`` is the time by a majority of the clocks; retention and every other irreversible decision follow it.
+Every write and delete gets a version from its coordinator's hybrid logical clock. A version is a timestamp in
+nanoseconds whose lowest ten bits are the node ID, so two nodes never issue the same version. A ceiling stored on disk
+keeps versions increasing across restarts. ``agreed_time`` computes the time that a majority of clocks agree on, which
+retention and all other irreversible decisions use.
 """

@@ -1,4 +1,4 @@
-"""The time by the clocks of a majority of the nodes: nothing irreversible follows the clock of one machine. Pure."""
+"""Computes the time from a majority of node clocks, so that irreversible actions never trust one host. Pure."""
 
 from __future__ import annotations
 
@@ -8,19 +8,19 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
 TOLERANCE_NS = 60 * 10**9
-"""Clocks that differ by less show the same time, for purposes of hours and days."""
+"""Clocks that differ by at most this much are considered to agree; the decisions concern hours and days."""
 STANDS_S = 600.0
-"""Clocks that were wrong when their machines started have been set by then."""
+"""The time after which a clock that was wrong at boot is assumed to have been synchronized."""
 _WRONG_NS, _RIGHT_NS = 10**9, 10**8
-"""A clock is corrected once it is off by the first, until it is off by less than the second, so that it does not
-flap."""
+"""Correction starts when the clock offset exceeds the first value and stops below the second, which avoids flapping."""
 
 
 class AgreedTime(NamedTuple):
-    """``now_ns``: the latest time that the clocks of a majority of the members have reached.
+    """The cluster time according to a majority of the node clocks.
 
-    ``is_certain``: a majority shows this very time, not only this or a later one. It does not where two of two nodes
-    differ; what may come late, but never early, can go by ``now_ns`` all the same.
+    ``now_ns`` is the latest time that a majority of the members' clocks have reached. ``is_certain`` is True if a
+    majority is within the tolerance of that time, not merely past it; it is False, for example, if the clocks of a
+    two-node cluster disagree. Actions that may run late but never early can use ``now_ns`` in either case.
     """
 
     now_ns: int
@@ -28,14 +28,14 @@ class AgreedTime(NamedTuple):
 
 
 class StableClock:
-    """How long a clock has run without being set."""
+    """Tracks how long the wall clock has run without being stepped."""
 
     def __init__(self) -> None:
         self._begin_ns: int | None = None
         self._since_s = 0.0
 
     def look(self, now_ns: int, now_s: float) -> float:
-        """Seconds since the first call, or since the last one that found the time set; ``now_s`` is monotonic."""
+        """Return the seconds since the first call or the last detected clock step; ``now_s`` is monotonic."""
         begin_ns = now_ns - int(now_s * 1e9)
         if self._begin_ns is None or abs(begin_ns - self._begin_ns) > TOLERANCE_NS:
             self._since_s = now_s
@@ -44,9 +44,9 @@ class StableClock:
 
 
 def agreed_time(clocks_ns: Collection[int], members: int) -> AgreedTime | None:
-    """The time by the clocks of this node and those that answer; None where they are no majority of ``members``.
+    """Return the time agreed by ``clocks_ns``, or None if the readings are not a majority of ``members``.
 
-    No minority of clocks moves it beyond those of the others, whatever they show.
+    A minority of wrong clocks cannot move the result outside the range of the remaining clocks.
     """
     majority = members // 2 + 1
     if len(clocks_ns) < majority:
@@ -57,5 +57,5 @@ def agreed_time(clocks_ns: Collection[int], members: int) -> AgreedTime | None:
 
 
 def correction_ns(off_ns: int, current_ns: int) -> int:
-    """The correction of a clock that is ``off_ns`` behind the others; ``current_ns`` is the present correction."""
+    """Return the correction for a clock that is ``off_ns`` behind its peers, given the current correction."""
     return off_ns if abs(off_ns) > (_RIGHT_NS if current_ns else _WRONG_NS) else 0

@@ -1,4 +1,4 @@
-"""Versions of rows: a hybrid logical clock (Kulkarni et al., 2014), reduced to one number of nanoseconds. Pure."""
+"""A hybrid logical clock (Kulkarni et al., 2014) that issues row versions as single nanosecond values. Pure."""
 
 from __future__ import annotations
 
@@ -11,29 +11,33 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
 RESERVE_NS = 2_000_000_000
-"""How far the ceiling is ahead of the newest version; versions continue there after a crash."""
+"""How far the stored ceiling is ahead of the newest version. After a crash, versions resume at the ceiling."""
 BEHIND_NS = 3_000_000_000
-"""How far the version of a new write may be below the newest one that an owner has seen recently, and how long recently
-is. A batch waits less for its coordinator's disk (a second) and for a connection, while clocks are right."""
+"""How far a new write's version may lag the newest version that an owner saw recently, and the length of that window.
+
+With correct clocks, a batch waits less than this for its coordinator's disk (one second) and for a connection.
+"""
 _STEP_S = 0.25
-"""Versions seen within this time count as seen at its begin."""
+"""Versions seen within one interval of this length are recorded at the start of the interval."""
 AHEAD_NS = 5_000_000_000
-"""Versions that are further ahead of the wall clock are logged; a crash alone explains less. They do no harm: once the
-clock that was ahead is right, nothing is left to do."""
+"""A version further ahead of the wall clock than this is logged, because a crash alone cannot explain it.
+
+Such versions are harmless and need no action once the fast clock has been corrected.
+"""
 FAR_NS = 24 * 3_600 * 10**9
 """A wall clock that is so far ahead of all others gives no versions, because every later write would have to follow."""
 UNGIVEN = (1 << 63) - 1
-"""Instead of a version where none may be given; no ceiling reaches it."""
+"""The sentinel returned when no version may be issued. It is higher than any ceiling."""
 
 
 class HybridLogicalClock:
-    """Gives versions that grow strictly, stay close to the wall clock, and follow every version seen.
+    """Issues strictly increasing versions that stay close to the wall clock and exceed every version seen.
 
-    A value written after another one was received is therefore newer than it, however the machines' clocks differ. The
-    lowest bits are the number of the node, so that no two nodes give the same version.
+    A value written after another value was received is therefore newer, regardless of clock skew. The lowest bits hold
+    the node ID, so two nodes never issue the same version.
 
-    ``ceiling``: no version above it was given before the start; 0 where nothing is known. A version may be sent when
-    the ceiling on stable storage is not below it: then a restart continues above it, whatever the wall clock says.
+    ``ceiling`` is an upper bound on the versions issued before startup, or 0 if unknown. A version may be sent only
+    once the ceiling on stable storage covers it, so that a restart resumes above it regardless of the wall clock.
     """
 
     def __init__(self, ceiling: int = 0) -> None:
@@ -42,66 +46,66 @@ class HybridLogicalClock:
 
     @property
     def last(self) -> int:
-        """The newest version given or seen."""
+        """The newest version issued or observed."""
         return self._last
 
     def next(self, now_ns: int, node: int = 0) -> int:
-        """A version for a batch that ``node`` coordinates at wall-clock time ``now_ns``, at most 1 us older than that.
+        """Return a version for a batch that ``node`` coordinates, at most 1 us before the wall-clock time ``now_ns``.
 
-        Only the lowest ten bits of ``node`` count.
+        Only the lowest ten bits of ``node`` are used.
         """
         tick = max((self._last >> NODE_BITS) + 1, now_ns >> NODE_BITS)
         self._last = tick << NODE_BITS | node & NODES - 1
         return self._last
 
     def observe(self, version: int) -> None:
-        """Follow a version that another coordinator gave.
+        """Advance the clock to a version issued by another coordinator.
 
-        However far it is ahead: a write acknowledged with it must stay older than every later write.
+        There is no limit on how far the clock advances: an acknowledged write must remain older than every later write.
         """
         self._last = max(self._last, version)
 
     def is_reserved(self, version: int) -> bool:
-        """Whether the ceiling on stable storage covers a version."""
+        """Return True if the ceiling on stable storage covers ``version``."""
         return version <= self._ceiling
 
     def wanted_ceiling(self) -> int | None:
-        """The ceiling to be stored now; None while that in force is far enough ahead."""
+        """Return the next ceiling to store, or None if the current ceiling is still far enough ahead."""
         if self._last + RESERVE_NS // 2 <= self._ceiling:
             return None
         return self._last + RESERVE_NS
 
     def reserve(self, ceiling: int) -> None:
-        """Take note that a ceiling is on stable storage."""
+        """Record that ``ceiling`` has been written to stable storage."""
         self._ceiling = max(self._ceiling, ceiling)
 
 
 def is_wild(readings: Collection[tuple[float, float]], jumped_s: float) -> bool:
-    """Whether this node's wall clock is too far ahead of those of all other nodes to give versions.
+    """Return True if this node's wall clock is too far ahead of all peers to issue versions.
 
-    ``readings``: for each node that is up, the monotonic time at which its clock was last read, and how many seconds it
-    is ahead of this one. ``jumped_s``: when this node's clock last jumped, -infinity for never; readings from before do
-    not count, and without a newer one the clock is not trusted.
+    ``readings`` holds, for each live peer, the monotonic time of its last clock reading and the seconds by which its
+    clock is ahead of the local clock. ``jumped_s`` is the time of the last local clock jump, or -infinity. Readings
+    from before the jump are ignored, and the clock is not trusted until a newer reading exists.
     """
     fresh = [ahead_s for read_s, ahead_s in readings if read_s >= jumped_s]
     return bool(readings) and all(ahead_s * 1e9 < -FAR_NS for ahead_s in fresh)
 
 
 class VersionFloor:
-    """The lowest version that an owner accepts for a new write.
+    """Tracks the lowest version that an owner accepts for a new write.
 
-    The owners that confirmed a write have seen its version. So at least one owner of a later write refuses a version
-    that is lower by more than BEHIND_NS, or lower at all if it saw the higher one BEHIND_NS ago, whatever clocks say.
-    Times are monotonic.
+    The owners that acknowledged a write have seen its version. Regardless of the clocks, at least one owner therefore
+    rejects a later write whose version is lower by more than BEHIND_NS, or lower at all once the higher version has
+    been known for BEHIND_NS. All times are monotonic.
     """
 
     def __init__(self, seen: int) -> None:
-        """``seen``: no higher version was seen before the start."""
+        """Initialize the floor with ``seen``, an upper bound on the versions seen before startup."""
         self._before = seen
         self._lately: deque[tuple[float, int]] = deque()
 
     def note(self, now_s: float, last: int) -> None:
-        """Note the newest version given or seen, as often as it grows."""
+        """Record the newest version issued or observed; call this whenever that version increases."""
         if self._lately and now_s - self._lately[-1][0] < _STEP_S:
             self._lately[-1] = (self._lately[-1][0], last)
             return
@@ -109,7 +113,7 @@ class VersionFloor:
         self._lately.append((now_s, last))
 
     def look(self, now_s: float) -> int:
-        """The floor now."""
+        """Return the lowest acceptable version at the monotonic time ``now_s``."""
         self._forget(now_s)
         return max(self._before, self._lately[-1][1] - BEHIND_NS) if self._lately else self._before
 
@@ -119,14 +123,17 @@ class VersionFloor:
 
 
 class SettledVersions:
-    """Finds the version below which all versions are older than a given time, whatever the wall clock says."""
+    """Finds the version below which all writes are at least ``settle_s`` old, even if the wall clock is wrong."""
 
     def __init__(self, settle_s: float) -> None:
         self._settle_s = settle_s
         self._seen: deque[tuple[float, int]] = deque()
 
     def look(self, now_s: float, now_ns: int, last: int) -> int:
-        """That version; ``last``: the newest given or seen now. Call it often; ``now_s`` is monotonic."""
+        """Return the version below which all writes have settled.
+
+        ``last`` is the newest version issued or observed, and ``now_s`` is monotonic. Call this method frequently.
+        """
         if not self._seen or now_s - self._seen[-1][0] >= self._settle_s / 4:
             self._seen.append((now_s, last))
         while len(self._seen) > 1 and self._seen[1][0] <= now_s - self._settle_s:

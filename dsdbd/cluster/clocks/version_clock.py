@@ -1,7 +1,7 @@
-"""Hands out the versions of writes and deletes: a hybrid logical clock with its ceiling in a small file.
+"""Issues versions for writes and deletes from a hybrid logical clock whose ceiling is stored in a small file.
 
-The file is written ahead of the versions, so that a restart after any crash finds a number above all that were given.
-It has two slots that are written in turn, each with a checksum: a torn write leaves the other one.
+The ceiling is written before the versions are used, so after a crash it is above every version issued. The file has two
+checksummed slots that are written alternately, so a torn write leaves one slot intact.
 """
 
 from __future__ import annotations
@@ -38,10 +38,13 @@ log = structlog.get_logger("write")
 _FILE = "versions"
 _PLACE = struct.Struct("<QI")
 _PLACE_BYTES = 512
-"""One sector each, so that a torn write cannot damage both."""
+"""Each slot has its own sector, so that a torn write cannot corrupt both."""
 _WAIT_S = 1.0
-"""How long a write waits for the file. A slower or failing disk delays no write twice: the clock continues without the
-file, which only matters when the machine's clock is set back while the daemon is down."""
+"""How long a write waits for the ceiling to be stored.
+
+After this timeout the write proceeds without it, which matters only if the host clock is set back while the daemon is
+down.
+"""
 _WILD = (
     "this machine's clock is more than a day ahead of those of all other nodes that answer: nothing is stored, because "
     "every later write would have to follow it; set it right, and write through another node until then"
@@ -49,24 +52,24 @@ _WILD = (
 
 
 class PeerClocks(Protocol):
-    """What is known of the clocks of other nodes."""
+    """The source of clock readings and versions from other nodes."""
 
     def clock_readings(self) -> list[tuple[float, float]]:
         """When each was read last, by a monotonic clock, and how many seconds it is ahead of this node's."""
 
     def on_version(self, callback: Callable[[int], None]) -> None:
-        """Call with the newest version that another node has seen."""
+        """Register a callback that receives the newest version reported by a peer."""
 
 
 class CeilingFile:
-    """The ceiling on disk; one thread at a time."""
+    """The file that stores the version ceiling. Not thread-safe."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
         self._turn = 0
 
     def load(self) -> int:
-        """The greater of the ceilings whose checksum is right; 0 where there is none. Raises OSError."""
+        """Return the highest ceiling with a valid checksum, or 0 if there is none. Raises OSError."""
         try:
             data = self._path.read_bytes()
         except FileNotFoundError:
@@ -83,7 +86,7 @@ class CeilingFile:
         return max(found)
 
     def store(self, ceiling: int) -> None:
-        """Put a ceiling on stable storage. A crash leaves this one or the one before. Raises OSError."""
+        """Write ``ceiling`` to stable storage; a crash leaves either the new or the old value. Raises OSError."""
         raw = ceiling.to_bytes(8, "little")
         record = raw + zlib.crc32(raw).to_bytes(4, "little")
         if not self._path.exists():
@@ -91,7 +94,7 @@ class CeilingFile:
             return
         fd = os.open(self._path, os.O_WRONLY)
         try:
-            # In place, so that a full disk can take it.
+            # Overwrite in place, which also works on a full disk.
             os.pwrite(fd, record, self._turn * _PLACE_BYTES)
             os.fdatasync(fd)
         finally:
@@ -100,7 +103,7 @@ class CeilingFile:
 
 
 class VersionClock:
-    """Gives the versions of one node; to be used on the event loop."""
+    """Issues write versions for this node. Use it only on the event loop."""
 
     def __init__(self, node: LocalNode, peers: PeerClocks) -> None:
         self._node = node
@@ -122,17 +125,17 @@ class VersionClock:
 
     @property
     def last(self) -> int:
-        """The newest version given or seen."""
+        """The newest version issued or observed."""
         return self._clock.last
 
     def floor(self) -> int:
-        """The lowest version that this node accepts for a write that another coordinator begins now."""
+        """Return the lowest version that this node accepts for a new write from another coordinator."""
         return self._floor.look(self._node.clock.monotonic_s())
 
     def next(self) -> int:
-        """A version for a write that begins now; it may be sent when ``is_reserved``.
+        """Return a version for a new write; send it only once ``is_reserved`` returns True.
 
-        UNGIVEN where this machine's clock is far ahead of all others: that is never reserved.
+        Returns UNGIVEN, which is never reserved, if this host's clock is far ahead of all peers.
         """
         now_ns = self._node.clock.now_ns()
         if now_ns - self._clock.last > FAR_NS and self._is_wild(now_ns):
@@ -144,7 +147,7 @@ class VersionClock:
         return version
 
     async def next_reserved(self) -> int:
-        """A version that may be sent, because a restart after a crash continues above it. Raises Unavailable."""
+        """Return a new version after waiting for the stored ceiling to cover it. Raises Unavailable."""
         version = self.next()
         if version == UNGIVEN:
             raise Unavailable(_WILD)
@@ -157,21 +160,21 @@ class VersionClock:
         return version
 
     def is_reserved(self, version: int) -> bool:
-        """Whether a version may be sent at once."""
+        """Return True if the stored ceiling covers ``version``, so that it can be sent immediately."""
         return self._clock.is_reserved(version)
 
     def observe(self, version: int) -> None:
-        """Follow a version that another coordinator gave."""
+        """Advance the clock to a version issued by another coordinator."""
         if version > self._clock.last:
             self._tell_ahead(version, self._clock.last)
             self._clock.observe(version)
             self._floor.note(self._node.clock.monotonic_s(), version)
 
     async def keep(self, version: int) -> None:
-        """Have a restart after a crash remember roughly this version, which another coordinator gave.
+        """Raise the stored ceiling to about ``version``, which another coordinator issued.
 
-        So this node, as an owner, continues to refuse far older writes. Waits for the file only where the version is
-        far ahead of the wall clock, because otherwise the clock alone is enough.
+        This lets the node keep rejecting much older writes after a crash. The call waits for the disk only if the
+        version is far ahead of the wall clock; otherwise the wall clock is sufficient.
         """
         if self._clock.wanted_ceiling() is None:
             return
@@ -180,12 +183,12 @@ class VersionClock:
             await asyncio.wait({waiting}, timeout=_WAIT_S)
 
     def problems(self) -> list[str]:
-        """Sentences for /health: a clock that is too far ahead to give versions."""
+        """Return a /health warning if the clock is too far ahead to issue versions."""
         now_ns = self._node.clock.now_ns()
         return [_WILD] if now_ns - self._clock.last > FAR_NS and self._is_wild(now_ns) else []
 
     def _tell_ahead(self, version: int, before: int) -> None:
-        """Log when versions begin to run ahead of the wall clock, because some clock was ahead."""
+        """Log a warning when versions start to run ahead of the wall clock."""
         ahead_ns = version - self._node.clock.now_ns()
         if ahead_ns > AHEAD_NS and ahead_ns - (version - before) <= AHEAD_NS:
             log.warning(
@@ -195,7 +198,7 @@ class VersionClock:
             )
 
     def has_jumped(self) -> bool:
-        """Whether this machine's clock jumped recently, or was far from the newest version at a recent start."""
+        """Return True if the host clock jumped recently, or was far from the stored ceiling at a recent startup."""
         self._look_for_jump(self._node.clock.now_ns())
         return self._node.clock.monotonic_s() - self._jumped_s < STANDS_S
 
@@ -227,7 +230,7 @@ class VersionClock:
         return self._storing
 
     async def _store(self) -> None:
-        """Store the ceiling; after a failure the next version tries again."""
+        """Store the ceiling. After a failure, the next issued version triggers a retry."""
         while (ceiling := self._clock.wanted_ceiling()) is not None:
             try:
                 await asyncio.to_thread(self._file.store, ceiling)
@@ -237,7 +240,7 @@ class VersionClock:
             self._clock.reserve(ceiling)
 
     async def close(self) -> None:
-        """Store the newest version itself, so that the next start continues there and not some seconds later."""
+        """Store the exact newest version, so that the next startup does not skip several seconds ahead."""
         if self._storing is None:
             return
         await asyncio.wait({self._storing})

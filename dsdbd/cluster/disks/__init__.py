@@ -1,1 +1,1 @@
-"""Tells this node's own directories from empty, foreign and older ones, and handles lost disks."""
+"""Detects empty, foreign and stale data directories, and handles lost disks."""

@@ -18,7 +18,7 @@ _CHECK_EVERY_S = 1.0
 
 
 async def use_new_formats(node: LocalNode) -> None:
-    """Once no node runs the first release, write formats that it cannot read, and have it refuse the directories."""
+    """Enable the new file formats once no node runs the first release, which then rejects the directories."""
     assert node.identity is not None
     while node.identity.format < FORMAT:
         if node.metadata.state.feature_level >= 1:

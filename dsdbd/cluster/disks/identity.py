@@ -1,11 +1,13 @@
-"""Decides whether a directory for points is the one this node had, by marks and numbers. Pure.
+"""Decides from marker files and generation numbers whether a storage directory belongs to this node. Pure.
 
-``data``, ``wal`` and ``hh`` each hold a mark: cluster, node, which of the three it is, and a number that grows at every
-start, every clean stop and every minute in which something was stored. The metadata directory records the same numbers,
-after the marks: a crash in between leaves marks that are one ahead, which is as good as equal. So a directory that is
-empty because its disk is not mounted, that belongs to another node, or that is a copy of last week, is never taken for
-the right one. Nodes tell each other their numbers, and remember them: a node whose directories are all copies of last
-week, as after a virtual machine was restored from a snapshot, learns it from the others.
+``data``, ``wal`` and ``hh`` each hold a marker with the cluster, the node, the directory kind and a generation number.
+The number increases at every startup, every clean shutdown and every minute in which data was stored. The metadata
+directory records the same numbers after the markers are written, so a marker that is one ahead after a crash is treated
+as current.
+
+A directory that is empty because its disk is not mounted, belongs to another node, or is an old copy is therefore never
+mistaken for the right one. Peers also remember each other's numbers, which detects a node whose directories are all
+old, for example after a virtual machine was restored from a snapshot.
 """
 
 from __future__ import annotations
@@ -19,14 +21,14 @@ import msgspec
 from dsdbd.text.import_command import import_command
 
 MARK_FILE = "node-disk.json"
-"""In each of the three directories."""
+"""The marker file in each of the data, WAL and hint directories."""
 RECORD_FILE = "disks.json"
-"""In the metadata directory. The first release ignores both files."""
+"""The file in the metadata directory that records the markers. The first release ignores both files."""
 FLAG = "-accept-lost-data"
 
 
 class Kind(StrEnum):
-    """The directories, by their names in the Debian package."""
+    """The kinds of storage directory, named as in the Debian package."""
 
     DATA = "data"
     WAL = "wal"
@@ -37,7 +39,7 @@ SETTINGS = {Kind.DATA: "[data] dir", Kind.WAL: "[data] wal-dir", Kind.HH: "[hint
 
 
 class Mark(msgspec.Struct, frozen=True):
-    """Content of the mark in a directory."""
+    """The contents of a directory's marker file."""
 
     cluster_id: str
     uuid: str
@@ -47,19 +49,20 @@ class Mark(msgspec.Struct, frozen=True):
 
 
 class RememberedPeer(msgspec.Struct, frozen=True):
-    """What this node remembers of a peer: its address, and the greatest number it reported."""
+    """A peer's address and the highest generation number that the peer has reported."""
 
     address: str
     number: int
 
 
 class Record(msgspec.Struct, frozen=True):
-    """Content of the file in the metadata directory.
+    """The record of directory generations that is stored in the metadata directory.
 
-    ``numbers``: by directory. ``refill``: the loss of points was accepted, and this node has not yet dropped the
-    replicas that others hold; ``older``: the directories are an older copy, of which only shards without other replicas
-    count. ``others``: remembered peers by uuid. ``old_metadata``: the metadata directory was found to be an older copy,
-    and has not caught up with the other nodes yet. ``published``: see ``public_number``.
+    ``numbers`` maps each directory to its generation number. ``refill`` means that data loss was accepted and this node
+    has not yet dropped the replicas that other nodes also hold. ``older`` means that the directories are an older copy,
+    from which only shards without other replicas are used. ``others`` holds the remembered peers by UUID.
+    ``old_metadata`` means that the metadata directory is an older copy that has not caught up yet. For ``published``,
+    see ``public_number``.
     """
 
     cluster_id: str
@@ -74,28 +77,28 @@ class Record(msgspec.Struct, frozen=True):
 
     @property
     def number(self) -> int:
-        """The number of this node's directories."""
+        """The highest generation number of this node's directories."""
         return max(self.numbers.values(), default=0)
 
     @property
     def public_number(self) -> int:
-        """The number that peers are told; a peer that remembers a higher one proves that this is an older copy.
+        """The generation number reported to peers; a peer that remembers a higher one reveals a stale copy.
 
-        It follows ``number`` only after a peer has answered. Otherwise an older copy that starts a few times without
-        its peers would reach the number that they remember.
+        It advances to ``number`` only after a peer has responded. Otherwise a stale copy that restarts a few times in
+        isolation would reach the number that its peers remember.
         """
         return self.published or self.number
 
 
 class DirectoryContent(NamedTuple):
-    """What a directory holds; ``has_points``: rows or hints, whatever the mark says."""
+    """A directory's marker, and whether the directory contains any rows or hints (``has_points``)."""
 
     mark: Mark | None
     has_points: bool
 
 
 class Situation(Enum):
-    """How a directory relates to this node."""
+    """The result of checking whether a directory belongs to this node and is current."""
 
     OWN = "the one it had"
     NEW = "not used before"
@@ -107,20 +110,20 @@ class Situation(Enum):
 
 USABLE = frozenset((Situation.OWN, Situation.NEW))
 ACCEPTABLE = frozenset((Situation.EMPTY, Situation.OLDER, Situation.NEWER))
-"""Situations that the flag resolves; directories of another node are never touched."""
+"""The situations that ``-accept-lost-data`` can override. Another node's directories are never modified."""
 
 
 def judge(
     kind: Kind, seen: DirectoryContent, cluster_id: str, uuid: str, number: int | None, *, had_points: bool
 ) -> Situation:
-    """How a directory relates to the node ``uuid``, which recorded ``number`` for it.
+    """Classify a directory for the node ``uuid``, which recorded the generation ``number`` for it.
 
-    None: never any, 0: that it was missing before there was a mark.
-    ``had_points``: the first release, which made no marks, must have left something here.
+    ``number`` is None if none was ever recorded, and 0 if the directory was missing before it was first marked.
+    ``had_points`` means that the first release, which wrote no markers, must have left data in the directory.
     """
     mark = seen.mark
     if mark is not None and (mark.cluster_id, mark.uuid, mark.directory) != (cluster_id, uuid, kind.value):
-        # Such as what a node leaves that began to join a cluster and now joins another one.
+        # For example, the marker of a node that started to join one cluster and now joins another.
         return Situation.NEW if number is None and not seen.has_points else Situation.FOREIGN
     if number is None:
         return Situation.EMPTY if mark is None and not seen.has_points and had_points else Situation.NEW
@@ -132,12 +135,12 @@ def judge(
 
 
 def is_accepted(situation: Situation, number: int, accepted: frozenset[int]) -> bool:
-    """Whether the flag, which names numbers, resolves this situation. A forgotten flag has an old number."""
+    """Return True if ``-accept-lost-data`` covers this situation; a leftover flag has an old number and does not."""
     return situation in ACCEPTABLE and number in accepted
 
 
 def problem(paths: Mapping[Kind, str], situation: Situation, mark: Mark | None, number: int, uuid: str) -> str:
-    """What is wrong with directories that are alike, and what to do; empty where they are usable."""
+    """Return the problem and remedy for directories in the same situation, or "" if they are usable."""
     where, many = _listed(paths), len(paths) > 1
     flag = f"start once with {FLAG}={number} (with the package, in DSDB_OPTS in /etc/default/dsdb)"
     match situation:
@@ -177,7 +180,7 @@ def problem(paths: Mapping[Kind, str], situation: Situation, mark: Mark | None, 
 
 
 def _import_advice(paths: Mapping[Kind, str], start: str) -> str:
-    """Return a further sentence with the command that reads the directories; hints cannot be imported."""
+    """Return a sentence with the import command for the directories, or "" for hints, which cannot be imported."""
     if Kind.DATA in paths:
         command = import_command(paths[Kind.DATA], paths.get(Kind.WAL))
     elif Kind.WAL in paths:

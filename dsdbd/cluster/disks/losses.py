@@ -31,7 +31,7 @@ class _Content(msgspec.Struct, frozen=True):
 
 
 class Losses:
-    """The unresolved losses of one node. Any thread may use it; methods that change it block and raise OSError."""
+    """This node's unresolved data losses. Thread-safe; mutating methods block and can raise OSError."""
 
     def __init__(self, meta_dir: Path) -> None:
         """Read the file, if it exists. Raises StartError."""
@@ -54,12 +54,12 @@ class Losses:
 
     @property
     def set_aside(self) -> tuple[str, ...]:
-        """The directories with shards that were set aside because the metadata never knew them."""
+        """The directories of shards that were quarantined because the metadata never listed them."""
         return self._content.set_aside
 
     @property
     def older(self) -> Mapping[int, tuple[int, ...]]:
-        """The shards of an older copy that wait for an owner, each with its other owners at the time of the loss."""
+        """The shards from an older copy that await handover, mapped to their other owners at the time of the loss."""
         return self._content.older
 
     def add(
@@ -81,13 +81,13 @@ class Losses:
             )
 
     def release(self, shard_ids: Collection[int]) -> None:
-        """Record that these shards of an older copy no longer wait."""
+        """Record that the given shards from an older copy no longer await handover."""
         with self._lock:
             older = {one: owners for one, owners in self._content.older.items() if one not in shard_ids}
             self._save(msgspec.structs.replace(self._content, older=older))
 
     def acknowledge(self) -> None:
-        """Forget the losses that an administrator has dealt with; older copies continue to wait."""
+        """Clear the losses that an administrator has acknowledged; shards awaiting handover remain recorded."""
         with self._lock:
             self._save(_Content(older=self._content.older))
 

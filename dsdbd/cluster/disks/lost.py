@@ -32,7 +32,7 @@ _AGAIN_S = 1.0
 
 
 async def drop_replicas(node: LocalNode) -> tuple[int, ...]:
-    """Give up the ownership of every shard that has another owner; return the IDs of the shards that have none."""
+    """Give up ownership of every shard that has another owner, and return the IDs of the remaining shards."""
     while True:
         try:
             await node.metadata.barrier(_BARRIER_TIMEOUT_S)
@@ -60,16 +60,16 @@ async def _drop(node: LocalNode, shard_id: int) -> None:
     try:
         await node.metadata.propose(RemoveShardOwner(shard_id, node.data_id))
     except MetaRefused as error:
-        # Dropped meanwhile, or the other owners were: the next look at the metadata shows it.
+        # The shard or its other owners were dropped concurrently; the next metadata read will show it.
         log.info("replica not dropped", shard=shard_id, reason=error.message)
 
 
 def hold_older_copy(node: LocalNode, store: Store, losses: Losses) -> None:
-    """Keep the shards of an older copy apart from the cluster's replicas; call it before the store is in use.
+    """Separate the shards of an older copy from the cluster's replicas; call this before the store is used.
 
-    Shards that other nodes own wait for one of them (``replication.transfer.older_copies``). Shards that the metadata
-    does not list are set aside, except those that a metadata recovery lost: their points are written again. Blocks;
-    raises OSError and DSDBError.
+    Shards that other nodes own wait for handover to an owner (``replication.transfer.older_copies``). Shards that the
+    metadata does not list are quarantined, except for shards lost in a metadata recovery, whose points are rewritten.
+    Blocks; raises OSError and DSDBError.
     """
     state = node.metadata.state
     waiting: dict[int, tuple[int, ...]] = {}
@@ -92,14 +92,14 @@ def hold_older_copy(node: LocalNode, store: Store, losses: Losses) -> None:
 
 
 def set_aside_unknown(store: Store, shards: list[Shard], losses: Losses) -> None:
-    """Set aside shards that the metadata never knew, and report them. Blocks; raises OSError and DSDBError."""
+    """Quarantine and report shards that the metadata never listed. Blocks; raises OSError and DSDBError."""
     directory = str(store.set_aside(shards))
     log.warning("unknown shards set aside", shards=[shard.shard_id for shard in shards], directory=directory)
     losses.add(set_aside=[directory])
 
 
 def shards_lost_in_recovery(node: LocalNode, store: Store) -> list[Shard]:
-    """Return the shards on this node that only the voters that ``dsdbd recover`` gave up had in their metadata."""
+    """Return the local shards whose metadata was lost with the voters that ``dsdbd recover`` removed."""
     state = node.metadata.state
     return [shard for shard in store.shards() if is_given_up(state, shard.shard_id)] if state.recoveries else []
 

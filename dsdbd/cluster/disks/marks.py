@@ -1,7 +1,7 @@
-"""Checks the directories for points at a start and marks those that are this node's; ``identity`` decides.
+"""Checks the storage directories at startup and writes their marker files; ``identity`` has the rules.
 
-A crash between two marks, or before the record in the metadata directory, leaves marks that are one ahead of it, and
-the next time the same numbers are written again. A mark that cannot be written, on a full disk, stays as it was.
+A crash before the record in the metadata directory is updated leaves markers that are one generation ahead, and the
+same numbers are written again next time. A marker that cannot be written, for example on a full disk, is unchanged.
 """
 
 from __future__ import annotations
@@ -54,12 +54,13 @@ log = structlog.get_logger("disks")
 
 
 class DiskMarks:
-    """The directories of one node; every method blocks. ``accepted``: the numbers that the flag names.
+    """Checks and marks this node's storage directories. Methods block unless noted otherwise.
 
-    ``problems``: why a directory is not used, by kind. ``refill``, ``older``: as in the record. ``others``: remembered
-    peers by uuid; the event loop adds to it. ``unwritable``: why marks cannot be written, a full disk aside.
-    ``is_confirmed``: since the start, a peer has answered that remembers this node and no higher number.
-    ``is_refuted``: a peer remembers a higher number, so the node is stopping.
+    ``accepted`` holds the generation numbers passed to ``-accept-lost-data``. ``problems`` maps each unusable directory
+    kind to the reason. ``others`` holds the remembered peers by UUID and is updated by the event loop. ``unwritable``
+    holds the reasons, other than a full disk, why markers cannot be written. ``is_confirmed`` means that since startup
+    a peer has confirmed this node's generation. ``is_refuted`` means that a peer remembers a higher generation, so the
+    node is stopping.
     """
 
     def __init__(self, config: Config, accepted: frozenset[int]) -> None:
@@ -82,12 +83,12 @@ class DiskMarks:
 
     @property
     def has_storage(self) -> bool:
-        """Whether this node has a data directory and a log that it may use."""
+        """Whether this node has usable data and WAL directories."""
         return {Kind.DATA, Kind.WAL} <= self._taken
 
     @property
     def refill(self) -> bool:
-        """Whether a loss of points was accepted, and this node has to drop the replicas that others hold."""
+        """Whether data loss was accepted and this node must still drop the replicas that other nodes also hold."""
         return self._record is not None and self._record.refill
 
     @property
@@ -96,7 +97,7 @@ class DiskMarks:
         return self._record is not None and self._record.older
 
     def refuse_strangers(self) -> None:
-        """For a node without an identity. Raises IdentityError where a directory holds points: they are another's."""
+        """Raise IdentityError if a directory holds points although this node has no identity yet."""
         seen = {kind: _look(kind, path) for kind, path in self._paths.items()}
         held = {kind: str(self._paths[kind]) for kind, one in seen.items() if one.has_points}
         if held:
@@ -114,7 +115,7 @@ class DiskMarks:
         ]
 
     def with_import_advice(self, message: str) -> str:
-        """Return the message of a refused start with the command that reads the points, if the directories hold any."""
+        """Return a startup error message, with the import command appended if the directories hold points."""
         if Kind.DATA not in self._paths or "dsdb import" in message:
             return message
         data, wal = self._paths[Kind.DATA], self._paths[Kind.WAL]
@@ -130,12 +131,12 @@ class DiskMarks:
 
     @property
     def has_old_metadata(self) -> bool:
-        """Whether the metadata directory is an older copy, which nobody accepted and which has not caught up yet."""
+        """Whether the metadata directory is an older copy that has neither been accepted nor caught up."""
         return self._record is not None and self._record.old_metadata
 
     @property
     def old_metadata(self) -> str:
-        """The sentence about it for people; empty where it is not so."""
+        """The warning that the metadata directory is an older copy, or "" if the directory is current."""
         if self._record is None or not self._record.old_metadata:
             return ""
         return (
@@ -146,7 +147,7 @@ class DiskMarks:
 
     @property
     def number(self) -> int:
-        """The number that peers are told; 0 before the directories were checked. Any thread may call it."""
+        """The generation number reported to peers, or 0 before the directories are checked. Thread-safe."""
         return 0 if self._record is None else self._record.public_number
 
     @property
@@ -155,16 +156,16 @@ class DiskMarks:
         return tuple(other.address for other in self.others.values())
 
     def load(self, identity: Identity) -> None:
-        """Read the record, so that the peers it names can be asked. Raises StartError."""
+        """Load the directory record, which lists the peers to contact at startup. Raises StartError."""
         self._record = self._load(identity)
         if self._record is not None:
             self.others.update(self._record.others)
 
     def open(self, identity: Identity, remembered: int = 0) -> None:
-        """Check the directories, and mark those that are this node's; ``problems`` names the others.
+        """Check the directories, mark those that belong to this node, and list unusable ones in ``problems``.
 
-        ``remembered``: the greatest number that peers remember of this node. May be called again for directories that
-        were not usable before. Raises StartError.
+        ``remembered`` is the highest generation number that peers remember for this node. The method can be called
+        again to recheck unusable directories. Raises StartError.
         """
         with self._lock:
             self._open(identity, remembered)
@@ -176,7 +177,7 @@ class DiskMarks:
         record = msgspec.structs.replace(record, published=record.public_number)
         self.is_confirmed |= remembered > 0
         if remembered > record.published:
-            # The record is an older copy itself: by the right one, every directory would be.
+            # The record itself is stale, so every directory is stale relative to the current record.
             numbers = dict.fromkeys(record.numbers, max(remembered, record.number + 1))
             record = msgspec.structs.replace(record, numbers=numbers, old_metadata=True, published=remembered)
             log.warning("metadata directory is an older copy", directory=str(self._meta_dir), number=remembered)
@@ -192,7 +193,7 @@ class DiskMarks:
                 refill = refill or kind is not Kind.HH
                 older = older or (kind is not Kind.HH and situation is not Situation.EMPTY)
             elif situation not in USABLE:
-                # Known from now on, also where the first release left it without a mark.
+                # Record the directory even if the first release left it without a marker.
                 numbers.setdefault(kind, 0)
                 refused.append(kind)
                 continue
@@ -206,7 +207,7 @@ class DiskMarks:
             record, numbers=numbers, refill=refill, older=older, old_metadata=old_metadata
         )
         if (refill, older) != (record.refill, record.older):
-            # First: with its new mark the directory looks like any other.
+            # Save the record first: once it is marked again, the directory looks healthy.
             self._save(self._record)
         if usable:
             self._mark(usable)
@@ -217,7 +218,7 @@ class DiskMarks:
     def _judge(
         self, seen: Mapping[Kind, DirectoryContent], record: Record, identity: Identity, *, had_points: bool
     ) -> dict[Kind, Situation]:
-        # Without marks only the two together tell: what is in the log need not be in files yet.
+        # Without markers, check both directories together, because data in the WAL may not have been flushed yet.
         bare = {
             Kind.DATA: had_points and not any(seen[kind].has_points for kind in (Kind.DATA, Kind.WAL) if kind in seen),
             Kind.WAL: had_points and not (self._paths.get(Kind.WAL, self._meta_dir) / LOG_ID_FILE).exists(),
@@ -241,7 +242,7 @@ class DiskMarks:
         numbers: Mapping[str, int],
         uuid: str,
     ) -> None:
-        """Say in ``problems`` why directories are not used; those that are alike share a sentence."""
+        """Fill ``problems`` with the reasons why directories are unusable, with one message for each situation."""
         alike: dict[tuple[Situation, int, Mark | None], dict[Kind, str]] = {}
         for kind, situation in refused.items():
             mark = seen[kind].mark if situation is Situation.FOREIGN else None
@@ -255,7 +256,7 @@ class DiskMarks:
         self.problems = problems
 
     def renew(self) -> None:
-        """Raise the numbers after something was stored, so that a copy from before is recognised as older."""
+        """Increment the generation numbers after data was stored, so that earlier copies are detected as stale."""
         with self._lock:
             if self._record is not None and self._taken and not self._gone():
                 self._mark(sorted(self._taken))
@@ -281,12 +282,12 @@ class DiskMarks:
         return msgspec.structs.replace(record, others=dict(self.others), published=published)
 
     def gone(self) -> str:
-        """The sentence about a directory that has disappeared while the node runs; empty where all are there."""
+        """Return an error message if a directory has disappeared while the node is running, otherwise ""."""
         with self._lock:
             return self._gone()
 
     def _gone(self) -> str:
-        # Files that are open go on to work after a disk was detached, and new ones would land below its mount point.
+        # Open files keep working after a disk is detached, and new files would be created under its mount point.
         for kind in sorted(self._seen_marks):
             path = self._paths[kind]
             try:
@@ -300,11 +301,11 @@ class DiskMarks:
         return ""
 
     def refilled(self) -> None:
-        """Note that the replicas of the lost disk are dropped. Raises OSError."""
+        """Record that the replicas on the lost disk have been dropped. Raises OSError."""
         self._end(refill=False, older=False)
 
     def caught_up(self) -> None:
-        """Note that the metadata have caught up with the other nodes. Raises OSError."""
+        """Record that the local metadata has caught up with the cluster. Raises OSError."""
         self._end(old_metadata=False)
 
     def _end(self, **flags: bool) -> None:
@@ -319,7 +320,7 @@ class DiskMarks:
         numbers = dict(self._record.numbers)
         number = 1 + max(numbers.values(), default=0)
         for kind in kinds:
-            # One ahead of its own number, not of the greatest: more would look like newer than the metadata directory.
+            # Increment this directory's own number; a larger step would make it look newer than the metadata directory.
             own = numbers[kind] + 1 if kind in numbers else number
             mark = Mark(self._record.cluster_id, self._record.uuid, kind.value, own)
             try:
@@ -351,7 +352,7 @@ class DiskMarks:
         except OSError as error:
             raise _unreadable(path, error) from error
         except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-            # The marks tell whose the directories are, if not how old.
+            # The markers still identify the owner of the directories, although not their age.
             log.warning("record of directory marks is damaged", path=str(path), reason=str(error))
             return None
         return record if (record.cluster_id, record.uuid) == (identity.cluster_id, identity.uuid) else None
@@ -360,19 +361,19 @@ class DiskMarks:
         durable_files.write_atomic(self._meta_dir / RECORD_FILE, msgspec.json.encode(record))
 
     def _owns_shards(self, identity: Identity) -> bool:
-        """Whether this node owns shards by the metadata on its disk; read once, at the first start with marks."""
+        """Return True if the metadata on disk lists this node as a shard owner; used at the first marked startup."""
         if identity.data_id is None:
             return False
         try:
             state = read_metadata(self._meta_dir).state
         except (DSDBError, OSError):
-            # The start that follows says what is wrong with them.
+            # Startup reports the metadata error later.
             return False
         return any(identity.data_id in place.shard.owners for place in lookups.stored_shards(state))
 
 
 def _look(kind: Kind, path: Path) -> DirectoryContent:
-    """What a directory holds. Raises StartError."""
+    """Return a directory's marker and whether the directory holds points. Raises StartError."""
     mark = _read_mark(path)
     try:
         return DirectoryContent(mark, _HAS_POINTS[kind](path))
@@ -381,7 +382,7 @@ def _look(kind: Kind, path: Path) -> DirectoryContent:
 
 
 def _read_mark(path: Path) -> Mark | None:
-    """None for a directory without a whole one: with points in it, it counts as an older copy. Raises StartError."""
+    """Return a directory's marker, or None if the marker is missing or corrupt. Raises StartError."""
     try:
         return decode_json((path / MARK_FILE).read_bytes(), Mark)
     except FileNotFoundError:
@@ -413,5 +414,5 @@ _HAS_POINTS = {Kind.DATA: _has_shards, Kind.WAL: _has_records, Kind.HH: _has_hin
 
 
 def parse_accepted(text: str) -> frozenset[int]:
-    """The numbers that the flag names, separated by commas; what is none counts for nothing."""
+    """Parse the comma-separated numbers of ``-accept-lost-data``, ignoring anything that is not a number."""
     return frozenset(int(one) for one in re.split(r"[,\s]+", text) if one.isascii() and one.isdecimal())

@@ -1,1 +1,1 @@
-"""Keeps load within bounds: bytes held for requests, transfer rates, pauses between attempts, low-priority threads."""
+"""Load control: byte budgets for requests, rate limits, retry backoff and low-priority threads."""

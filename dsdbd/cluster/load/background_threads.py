@@ -9,16 +9,19 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 _NICENESS = 5
-"""Above the daemon's own. Beside a busy daemon such a thread still gets a quarter of a processor."""
+"""Added to the daemon's nice value. Such a thread still gets a quarter of a CPU when the daemon is busy."""
 
 
 def gentle_threads(count: int, name: str) -> ThreadPoolExecutor:
-    """An executor of ``count`` such threads. Work there should hold no lock that a client's request waits for."""
+    """Return an executor with ``count`` low-priority threads.
+
+    Tasks should not hold locks that client requests wait for.
+    """
     return ThreadPoolExecutor(count, thread_name_prefix=name, initializer=_be_gentle)
 
 
 def _be_gentle() -> None:
-    """Lower the priority of this thread; only Linux has one for each thread."""
+    """Lower the priority of the current thread. Only Linux has per-thread priorities."""
     if sys.platform == "linux":
         with contextlib.suppress(OSError):
             own = threading.get_native_id()

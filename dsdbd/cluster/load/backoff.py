@@ -1,4 +1,4 @@
-"""Exponential backoff: how long to wait before the next attempt after failures in a row. Pure."""
+"""Exponential backoff between retries after consecutive failures. Pure."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from typing import NamedTuple
 
 
 class Backoff(NamedTuple):
-    """The first pause is ``first_s``; each further failure doubles it, up to ``longest_s``."""
+    """A retry delay that starts at ``first_s`` and doubles with each failure, up to ``longest_s``."""
 
     first_s: float
     longest_s: float
 
     def pause_s(self, failures: int) -> float:
-        """The pause after this many failures in a row, the last one included; at least one is assumed."""
+        """Return the delay after ``failures`` consecutive failures; values below 1 are treated as 1."""
         # Without a bound the power overflows after a thousand failures.
         return min(self.longest_s, self.first_s * 2.0 ** min(max(failures, 1) - 1, 30))

@@ -1,4 +1,4 @@
-"""Divides sequences into batches; ``itertools.batched`` of Python 3.12 replaces it. Pure."""
+"""Splits sequences into batches, like ``itertools.batched`` in Python 3.12. Pure."""
 
 from __future__ import annotations
 
@@ -11,6 +11,6 @@ _Item = TypeVar("_Item")
 
 
 def in_groups(those: Sequence[_Item], most: int) -> Iterator[Sequence[_Item]]:
-    """Slices of a sequence with at most ``most`` items each."""
+    """Yield consecutive slices of a sequence with at most ``most`` items each."""
     for at in range(0, len(those), most):
         yield those[at : at + most]

@@ -1,4 +1,4 @@
-"""Bounds the bytes held for requests in flight; further requests are refused at once, never queued."""
+"""Limits the memory held by in-flight requests. Excess requests are rejected immediately, never queued."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class ByteBudget:
-    """Counts bytes against a limit; ``what`` names them in the refusal. Use it on one event loop."""
+    """Counts bytes against a limit; ``what`` describes them in error messages. Use it on one event loop."""
 
     def __init__(self, limit_bytes: int, what: str) -> None:
         self._limit_bytes = limit_bytes
@@ -24,9 +24,10 @@ class ByteBudget:
         memory.track(share, lambda: self.held_bytes)
 
     def take(self, size_bytes: int, own_bytes: int) -> None:
-        """Hold bytes until ``give_back``. Raises Overloaded when they do not fit beside those of other requests.
+        """Reserve bytes until ``give_back`` is called, or raise Overloaded if the limit would be exceeded.
 
-        A single request, which holds ``own_bytes`` so far, fits whatever its size: that has a limit of its own.
+        ``own_bytes`` is what the calling request already holds. A request that is alone is always admitted, because
+        request size is limited separately.
         """
         if self.held_bytes > own_bytes and self.held_bytes + size_bytes > self._limit_bytes:
             raise Overloaded(
@@ -36,7 +37,7 @@ class ByteBudget:
         self.held_bytes += size_bytes
 
     def give_back(self, size_bytes: int) -> None:
-        """End the hold of bytes that were taken."""
+        """Release bytes that were reserved with ``take``."""
         self.held_bytes -= size_bytes
 
     def held(self) -> Hold:
@@ -45,7 +46,7 @@ class ByteBudget:
 
 
 class Hold:
-    """The bytes one request holds so far."""
+    """The bytes that one request has reserved from a ``ByteBudget``."""
 
     def __init__(self, budget: ByteBudget) -> None:
         self._budget = budget
@@ -58,11 +59,11 @@ class Hold:
         self.release()
 
     def grow(self, size_bytes: int) -> None:
-        """Hold more; raises Overloaded."""
+        """Reserve ``size_bytes`` more bytes. Raises Overloaded."""
         self._budget.take(size_bytes, self.size_bytes)
         self.size_bytes += size_bytes
 
     def release(self) -> None:
-        """Hold nothing any more."""
+        """Release all reserved bytes."""
         self._budget.give_back(self.size_bytes)
         self.size_bytes = 0

@@ -1,4 +1,4 @@
-"""Bytes per second within a limit. Pure."""
+"""Rate limiting in bytes per second. Pure."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ _BURST_S = 0.1
 
 
 class RateLimiter:
-    """Keeps bytes within a rate, bursts of a tenth of a second aside. Time is an argument."""
+    """Limits throughput, allowing bursts of a tenth of a second. The caller supplies the current time."""
 
     def __init__(self, bytes_per_s: int) -> None:
-        """0: no limit."""
+        """Set the limit in bytes per second; 0 means unlimited."""
         self._bytes_per_s = bytes_per_s
         self._free_s = 0.0
 
     def wait_s(self, size_bytes: int, now_s: float) -> float:
-        """How long to wait after ``size_bytes`` that came now."""
+        """Account for ``size_bytes`` transferred at ``now_s`` and return the seconds to wait."""
         if not self._bytes_per_s:
             return 0.0
         self._free_s = max(self._free_s, now_s - _BURST_S) + size_bytes / self._bytes_per_s

@@ -1,30 +1,27 @@
-"""Forming a cluster, joining and leaving it, and knowing which nodes are up.
+"""Cluster membership: bootstrapping, joining, leaving and failure detection.
 
-How a node becomes a member: its identity is one small file, ``node.json`` (``dsdbd.meta.identity``).
+A node's identity is stored in ``node.json`` (``dsdbd.meta.identity``). A node becomes a member as follows:
 
-1. A node whose identity has the phase ``member`` is a member; ``-join`` is ignored.
-2. Any other asks every address of its join list, and those the answers lead to, for their cluster (``bootstrap``).
-3. Where one belongs to a cluster the node asks it to prepare a join. The leader calls back at the address that the node
-   advertises, and answers with cluster id and voters (``admission``). The node stores the phase ``joining``.
-4. Otherwise it waits, or founds a cluster: ``join_decision`` has the rule. It stores ``founding`` and a new cluster id.
-5. A founder starts Raft as the only voter, and registers as meta node 1 and data node 2. A joining node starts Raft
-   without a vote, gets one when it has caught up and there are too few, and is registered. Both then store ``member``
-   with their numbers.
+1. If its identity has the phase ``member``, the node is already a member and ``-join`` is ignored.
+2. Otherwise it queries every address in its join list, and the addresses that those nodes report (``bootstrap``).
+3. If a peer belongs to a cluster, the node asks it to prepare a join. The leader calls back on the node's advertised
+   address and returns the cluster ID and the voters (``admission``). The node stores the phase ``joining``.
+4. If no peer does, the node waits or bootstraps a cluster (``join_decision``), storing ``founding`` and a new cluster
+   ID.
+5. The bootstrapping node starts Raft as the only voter and registers as meta node 1 and data node 2. A joining node
+   starts as a learner, is promoted once it has caught up if there are too few voters, and is registered. Both then
+   store ``member`` with their IDs.
 
-A crash before anything was stored leaves a new node that begins again; after ``founding``, a node that continues to
-found the same cluster; after ``joining``, a learner of that cluster and never a founder of another; after the vote or
-the registration, a node that asks again and gets the same numbers. The vote of a node that never registers is removed
-after two minutes.
+After a crash, a node that has stored nothing starts over. In the phase ``founding`` it continues to bootstrap the same
+cluster. In the phase ``joining`` it remains a learner of that cluster and never bootstraps another. After promotion or
+registration it retries and gets the same IDs. A voter that never registers is removed after two minutes.
 
-Which of the meta nodes vote may change at any time (``voters``, ``services.placement.votes``), and the meta role
-follows ``[meta] enabled`` (``meta_role``).
+The set of voters can change at any time (``voters``, ``services.placement.votes``), and the meta role follows ``[meta]
+enabled`` (``meta_role``). A member that starts with a new address announces it to the cluster (``renaming``).
 
-A member that starts under another address than before changes it for the whole cluster (``renaming``).
+Removal deletes the registration first, leaving a record with the UUID, and then removes the voter. A removed node finds
+out from its metadata, or from peers if it has no leader (``removal_watch``), and exits with code 13.
 
-Removing goes the other way: first the registration, which leaves a tombstone with the uuid, then the vote. A removed
-node learns it from its metadata, or from other members when it has no leader (``removal_watch``), and ends with exit
-code 13.
-
-``failure_detector`` probes every member twice a second. Its answer decides where reads go, that writes for a node that
-is down become hints at once, and that new shards avoid it; it decides nothing that must be right.
+``failure_detector`` probes every member twice a second. Its results steer reads, hinted handoff and shard placement,
+but correctness never depends on them.
 """

@@ -1,9 +1,9 @@
-"""Admits nodes to the cluster and removes them: answers of a member, and the steps of the leader.
+"""Handles requests to join and leave the cluster, on any member and on the leader.
 
-Admitting: the leader calls the joining node back at the address it advertises, waits until it has caught up as a
-learner, gives it a vote where there are too few, and registers it. Each step may be repeated, so a joining node simply
-retries after any failure. Removing: the registration is deleted first (it leaves a tombstone), the vote second. A
-leader removes votes without a registration, which completes a removal that a crash interrupted.
+To admit a node, the leader calls it back on its advertised address, waits until it has caught up as a learner, promotes
+it if there are too few voters, and registers it. Every step is idempotent, so a joining node retries after any failure.
+To remove a node, the leader deletes the registration first and the voter second. The leader also removes unregistered
+voters, which completes a removal that a crash interrupted.
 """
 
 from __future__ import annotations
@@ -70,15 +70,15 @@ _CHANGE_TIMEOUT_S = 10.0
 _FORWARD_TIMEOUT_S = 30.0
 _SWEEP_S = 2.0
 _ABANDONED_S = 120.0
-"""How long a vote may exist without a registration: ten times the longest join, enough for a restart."""
+"""How long a voter may remain unregistered: ten times the longest join, which allows for a restart."""
 
 _NOBODY = "", float("-inf")
 _SETTLE_S = 2.0
-"""A leader that removed itself learns of it from its successor, unless it is cut off first."""
+"""How long a removed leader waits for its successor to replicate the removal; it may be disconnected first."""
 
 
 def refusal(state: MetaState, request: JoinRequest) -> DSDBError | None:
-    """Why a node must not join, judged by the metadata alone; None when it may."""
+    """Return the error with which the metadata rules out this join, or None if the node may join."""
     for tombstone in state.tombstones:
         gave_up = tombstone.reason == ROLE_SWITCHED_OFF
         if tombstone.uuid == request.uuid and not gave_up and not _registered(state, request.uuid):
@@ -112,9 +112,9 @@ def refusal(state: MetaState, request: JoinRequest) -> DSDBError | None:
 
 
 def vote_loss(status_voters: tuple[str, ...], connected: frozenset[str], leaving: str) -> str | None:
-    """Why removing the vote of ``leaving`` would stop the metadata; None when the rest keeps a majority.
+    """Return why removing the voter ``leaving`` would lose the quorum, or None if a majority remains.
 
-    ``connected`` are the voters that answer now, the leader included.
+    ``connected`` holds the currently reachable voters, including the leader.
     """
     rest = [voter for voter in status_voters if voter != leaving]
     alive = [voter for voter in rest if voter in connected]
@@ -125,7 +125,7 @@ def vote_loss(status_voters: tuple[str, ...], connected: frozenset[str], leaving
 
 
 def votes_without_registration(state: MetaState, voters: Iterable[str]) -> dict[str, bool]:
-    """Voters without a registered meta node; True for those whose node was removed."""
+    """Return the voters that are not registered as meta nodes, each mapped to True if its node was removed."""
     registered = {meta.tcp_addr for meta in state.meta_nodes}
     removed = {stone.tcp_addr for stone in state.tombstones if stone.role is Role.META}
     return {voter: voter in removed for voter in voters if voter not in registered}
@@ -136,7 +136,7 @@ def _registered(state: MetaState, uuid: str) -> bool:
 
 
 def removed_reason(state: MetaState, uuid: str) -> str:
-    """The error text for a node that was removed from the cluster with all roles; empty for any other."""
+    """Return the error message for a node that was removed with all its roles, or "" for any other node."""
     if uuid not in [tombstone.uuid for tombstone in state.tombstones]:
         return ""
     found = refusal(state, JoinRequest(PROTOCOL, uuid, "", "", "", ""))
@@ -144,7 +144,7 @@ def removed_reason(state: MetaState, uuid: str) -> str:
 
 
 class Admission:
-    """Answers the membership requests of other nodes."""
+    """Handles membership requests from other nodes."""
 
     def __init__(self, node: LocalNode, detector: FailureDetector, voters: Voters, keyring: Keyring) -> None:
         self._node = node
@@ -156,7 +156,7 @@ class Admission:
         self._dropping_meta = asyncio.Lock()
 
     def hello(self, asking_uuid: str) -> HelloAnswer:
-        """The identity and progress of this node, for a node that looks for a cluster."""
+        """Return this node's identity and join progress to a node that is looking for a cluster."""
         node, state = self._node, self._node.metadata.state
         members = tuple(Member(meta.id, meta.uuid, meta.http_addr, meta.tcp_addr) for meta in state.meta_nodes)
         return HelloAnswer(
@@ -181,7 +181,7 @@ class Admission:
         )
 
     async def prepare(self, body: bytes, *, forwarded: bool) -> bytes:
-        """Answer which cluster the node may join and who votes there, after calling it back."""
+        """Call the joining node back, then return the cluster ID and the current voters."""
         request = _decode(body, JoinRequest)
         raft = self._voters.led()
         if raft is None:
@@ -190,27 +190,27 @@ class Admission:
         if request.former_addr:
             await self._end_former_vote(raft, request)
         elif request.tcp_addr in raft.status().voters:
-            # Only a node without an identity asks this, so the vote is that of a removed node whose disk was emptied.
-            # The joining node must not inherit it: it does not remember the votes and entries its predecessor
-            # confirmed.
+            # Only a node without an identity sends this request, so the voter is a removed node whose disk was wiped.
+            # The joining node must not take over that voter, because it has none of its predecessor's votes and log
+            # entries.
             await self._voters.take_vote(request.tcp_addr)
         voters = await self._voters.prepare_learner(raft, request.tcp_addr)
         return encode(PrepareAnswer(self._node.cluster_id, voters, self._node.metadata.state.recovered_ns))
 
     async def _end_former_vote(self, raft: RaftNode, request: JoinRequest) -> None:
-        """Take the vote that a member has under a former address, so that it can get one under its new address.
+        """Remove the voter at a member's previous address, so that the member can vote under its new address.
 
-        Raises Unavailable while the others need it, or while another node is between its two votes.
+        Raises Unavailable while the quorum depends on that voter, or while another node is making the same change.
         """
         former, state, now_s = request.former_addr, self._node.metadata.state, asyncio.get_running_loop().time()
         holder = _registered_at(state, former)
         if former not in raft.status().voters or former in self._joining or holder not in ("", request.uuid):
-            # It is gone, or belongs to another node, which has that address now.
+            # The voter is already removed, or the address now belongs to another node.
             return
         if _registered_at(state, request.tcp_addr) != request.uuid:
             raise Unavailable(f"{request.tcp_addr} is not registered yet")
         between, since_s = self._between_votes
-        # The other node may have received its new vote from another leader.
+        # A different leader may already have promoted the other node.
         if between not in (request.tcp_addr, *raft.status().voters) and now_s - since_s < CATCH_UP_S:
             raise Unavailable("another node is getting the vote of its new address")
         loss = vote_loss(raft.status().voters, _answering(raft), former)
@@ -226,13 +226,13 @@ class Admission:
         log.info("vote of a former address ended", address=request.tcp_addr, former=former)
 
     async def join(self, body: bytes, *, forwarded: bool) -> bytes:
-        """Admit a node and answer with its ids; a retry gets the same ids."""
+        """Admit a node and return its IDs; a retry returns the same IDs."""
         request = _decode(body, JoinRequest)
         raft = self._voters.led()
         if raft is None:
             return await self._forward("/join", body, forwarded=forwarded)
         await self._check(request)
-        # A node that joins at the address of a removed one votes before it is registered; the sweep must not end that.
+        # A node that joins at a removed node's address votes before it is registered; the sweep must not remove it.
         self._joining.add(request.tcp_addr)
         try:
             async with self._keyring.admitting(request.tcp_addr, request.uuid):
@@ -266,14 +266,14 @@ class Admission:
         return encode(JoinAnswer(self._node.cluster_id, meta_id, data_id, votes))
 
     def _needs_vote(self, raft: RaftNode, request: JoinRequest) -> bool:
-        """Whether a joining node gets a vote at once; the leader's job ``votes`` chooses among all nodes later."""
+        """Return True if a joining node should become a voter now; the ``votes`` job rebalances voters later."""
         state, voters = self._node.metadata.state, raft.status().voters
-        # Others that join at the same time may have a vote, but no registration yet.
+        # Nodes that are joining concurrently may be voters without being registered yet.
         candidates = {*(one.tcp_addr for one in state.meta_nodes), *voters, *self._joining}
         return state.feature_level < 2 or len(voters) < wanted_votes(len(candidates)) or request.tcp_addr in voters
 
     async def leave(self, body: bytes, *, forwarded: bool) -> bytes:
-        """Remove one registration; raises MembershipRefused where that would lose a copy or the majority."""
+        """Remove a node's registration; raise MembershipRefused if that would lose data or the quorum."""
         request = _decode(body, LeaveRequest)
         raft = self._voters.led()
         if raft is None:
@@ -300,7 +300,7 @@ class Admission:
         return encode(LeaveAnswer(self._node.metadata.state.index))
 
     async def sweep(self) -> None:
-        """While leading, remove votes of removed nodes and raise the feature level; runs until cancelled."""
+        """On the leader, remove unregistered voters and raise the feature level; runs until cancelled."""
         loop = asyncio.get_running_loop()
         unregistered: dict[str, float] = {}
         while True:
@@ -310,20 +310,20 @@ class Admission:
                 unregistered.clear()
                 continue
             await self._raise_feature_level()
-            # Neither its own vote, nor one of a node whose address has changed, which asks for another.
+            # Skip the leader itself and nodes whose address has changed, which request the change themselves.
             peers = self._node.peers
             voters = [one for one in raft.status().voters if one != raft.self_address and peers.current(one) == one]
             found = votes_without_registration(self._node.metadata.state, voters)
             now_s = loop.time()
             unregistered = {voter: unregistered.get(voter, now_s) for voter in found if voter not in self._joining}
             for voter, since_s in unregistered.items():
-                # A removed node's vote goes at once; one whose registration never came belongs to a node that died
-                # while it joined, and may still come back for it.
+                # Remove a removed node's voter immediately. A voter that never registered crashed while joining and may
+                # still return.
                 if found[voter] or now_s - since_s > _ABANDONED_S:
                     await self._sweep_vote(voter)
 
     async def _raise_feature_level(self) -> None:
-        """Raise the feature level once every node knows the next one: the end of a rolling upgrade."""
+        """Raise the feature level once every node supports the next one, which completes a rolling upgrade."""
         node = self._node
         level = self._detector.common_feature_level()
         if level <= node.metadata.state.feature_level or self._joining:
@@ -347,7 +347,7 @@ class Admission:
     # --- steps of the leader
 
     async def _forward(self, path: str, body: bytes, *, forwarded: bool) -> bytes:
-        """Forward a request to the leader, once: nodes that disagree about the leader could forward it in circles."""
+        """Forward a request to the leader at most once, so that nodes that disagree on the leader cannot loop."""
         leader = self._node.metadata.leader()
         if not self._node.is_member or not leader or forwarded or leader == self._node.addresses.tcp:
             waiting = self._node.progress.waiting
@@ -431,7 +431,7 @@ class Admission:
             )
 
     async def _hand_over(self, raft: RaftNode, meta: MetaNode, request: LeaveRequest) -> bytes:
-        """Remove the leader itself: transfer the leadership, then ask the new leader to do it."""
+        """Remove the leader itself: transfer leadership, then ask the new leader to perform the removal."""
         self._refuse_vote_loss(raft, meta, force=request.force)
         try:
             await raft.transfer_leadership(_CHANGE_TIMEOUT_S)
@@ -455,12 +455,12 @@ class Admission:
 
 
 def _answering(raft: RaftNode) -> frozenset[str]:
-    """The voters that answer now, this one included."""
+    """Return the currently reachable voters, including this node."""
     return frozenset(peer.address for peer in raft.status().peers if peer.connected) | {raft.self_address}
 
 
 def _registered_at(state: MetaState, address: str) -> str:
-    """Uuid of the meta node with an address; empty where there is none."""
+    """Return the UUID of the meta node at ``address``, or "" if there is none."""
     return next((meta.uuid for meta in state.meta_nodes if meta.tcp_addr == address), "")
 
 

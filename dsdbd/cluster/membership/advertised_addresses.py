@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def advertise(config: Config, os_hostname: str) -> tuple[Addresses, tuple[str, ...]]:
-    """The addresses, and a warning for each that is reachable from this machine only."""
+    """Return the addresses to advertise, and a warning for each one that is reachable only from this host."""
     resolves = _resolves_beyond_loopback(os_hostname)
     warnings: dict[str, None] = {}
 
@@ -31,7 +31,7 @@ def advertise(config: Config, os_hostname: str) -> tuple[Addresses, tuple[str, .
     tcp = address(config.bind_address)
     clients = config.http.bind_address
     if _is_local(clients) and not _is_local(config.bind_address):
-        # The API is for this machine only; the name others know this one by tells the nodes apart.
+        # The API is local only, but the advertised host name still distinguishes the nodes.
         clients = join_address(split_address(tcp)[0], split_address(clients)[1])
     http = address(clients)
     return Addresses(
@@ -43,9 +43,9 @@ def advertise(config: Config, os_hostname: str) -> tuple[Addresses, tuple[str, .
 
 
 def misleading_names(config: Config, is_loopback: Callable[[str], bool] = is_loopback) -> tuple[str, ...]:
-    """A sentence for each name to bind that leads to loopback, as installers of Debian write into /etc/hosts.
+    """Return a warning for each bind host name that resolves to loopback, as is common in Debian's /etc/hosts.
 
-    An address, or localhost, is meant; a name is a mistake, because other machines know it, too.
+    An IP address or localhost is assumed to be intentional. Any other name is probably an error.
     """
     hosts = dict.fromkeys(split_address(one)[0] for one in (config.bind_address, config.meta.http_bind_address))
     return tuple(

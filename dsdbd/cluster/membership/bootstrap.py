@@ -1,7 +1,7 @@
-"""Start-up of a member: asks the nodes of the join list, then founds a cluster or joins one.
+"""Queries the nodes in the join list at startup, then bootstraps a cluster or joins one.
 
-``join_decision`` decides; this module asks, waits as long as it takes, and reports what it waits for. A crash between
-any two steps leaves an identity from which the next start continues.
+``join_decision`` makes the decision. This module sends the requests, waits indefinitely and reports progress. A crash
+between any two steps leaves an identity from which the next startup resumes.
 """
 
 from __future__ import annotations
@@ -55,11 +55,11 @@ _JOIN_TIMEOUT_S = 30.0
 _FIRST_PAUSE_S = 0.1
 _LONGEST_PAUSE_S = 1.0
 _PAUSE_PER_ADDRESS_S = 0.05
-"""So that a few nodes form a cluster soon after the last one starts, and many do not keep each other busy."""
+"""The retry delay grows with the join list, so small clusters form quickly and large ones are not flooded."""
 
 
 async def hello(peers: PeerClient, address: str, *, cluster_id: str | None = None) -> HelloAnswer:
-    """Ask one node who it is. Raises DSDBError when it does not answer or does not speak this protocol."""
+    """Request a node's identity. Raises DSDBError if the node is unreachable or uses another protocol."""
     body = await peers.call(address, "GET", "/cluster/hello", timeout_s=_ASK_TIMEOUT_S, cluster_id=cluster_id)
     try:
         answer = decode_json(body, HelloAnswer)
@@ -71,7 +71,7 @@ async def hello(peers: PeerClient, address: str, *, cluster_id: str | None = Non
 
 
 class Bootstrap:
-    """Brings a node that has no final identity to membership."""
+    """Turns a node without a final identity into a cluster member."""
 
     def __init__(
         self,
@@ -86,9 +86,10 @@ class Bootstrap:
         is_patient: bool = False,
         secret_note: str = "",
     ) -> None:
-        """``is_patient``: wait for nodes that refuse this node's secret, too, because they may get the same one soon.
+        """Prepare to bootstrap or join a cluster.
 
-        ``secret_note``: a likely reason when other nodes refuse this node's secret.
+        If ``is_patient`` is set, keep retrying peers that reject this node's secret, because they may receive it soon.
+        ``secret_note`` is a likely cause that is appended to such errors.
         """
         self._meta_dir = meta_dir
         self._me = Myself(uuid, addresses.meta_http or addresses.tcp, join, may_found)
@@ -100,9 +101,9 @@ class Bootstrap:
         self._answers: dict[str, Answer] = {}
 
     async def choose(self) -> Identity:
-        """Found or prepare to join; the identity returned is stored and its phase says which.
+        """Bootstrap a cluster or prepare to join one, and return the stored identity, whose phase shows which.
 
-        Returns only when it is decided. Raises IdentityError, RemovedError or SecretError when waiting is useless.
+        Waits until a decision is possible. Raises IdentityError, RemovedError or SecretError if retrying cannot help.
         """
         pause_s = _FIRST_PAUSE_S
         ask = self._me.join
@@ -127,7 +128,7 @@ class Bootstrap:
             pause_s = _longer(pause_s, len(ask))
 
     async def join(self, identity: Identity) -> Identity:
-        """Register with the cluster until it has answered with the ids; stores and returns the final identity."""
+        """Register with the cluster, retrying until IDs are assigned, then store and return the final identity."""
         body = encode(self._request())
         pause_s = _FIRST_PAUSE_S
         addresses = tuple(dict.fromkeys((*identity.voters, *self._me.join)))
@@ -140,7 +141,7 @@ class Bootstrap:
                         address, "POST", "/join", body, timeout_s=_JOIN_TIMEOUT_S, cluster_id=identity.cluster_id
                     )
                 except ForeignCluster as error:
-                    # Often a node of the same list that has no cluster yet: others may still admit this one.
+                    # This is often a listed node that has no cluster yet; other nodes may still admit this node.
                     if await self._is_elsewhere(address, identity):
                         foreign.append(error.message)
                     self._progress.say(f"waiting to be admitted: {error.message}")
@@ -217,7 +218,8 @@ class Bootstrap:
             phase=Phase.FOUNDING,
             voters=(self._addresses.tcp,),
         )
-        # From here on this node answers as the member of a cluster; a crash after it continues founding the same one.
+        # From now on this node responds as a cluster member, and after a crash it resumes bootstrapping the same
+        # cluster.
         await self._save(identity)
         log.info("founding a cluster", cluster_id=identity.cluster_id, address=identity.tcp_addr)
         return identity
@@ -240,7 +242,7 @@ class Bootstrap:
             voters=answer.voters,
             recovered_ns=answer.recovered_ns,
         )
-        # Stored before Raft starts, so that a crash leaves a learner of this cluster and never a founder of another.
+        # Store the identity before Raft starts, so that after a crash the node cannot bootstrap another cluster.
         await self._save(identity)
         log.info("joining", cluster_id=answer.cluster_id, via=address)
         return identity
@@ -251,7 +253,7 @@ class Bootstrap:
         )
 
     def _copy_secret(self, refusal: SecretRefused) -> bytes:
-        """The secret of a member of this machine; empty where only its user may read it."""
+        """Copy and return the secret of a member on the same host; return b"" if the file cannot be read."""
         try:
             secret = copy_secret(Path(refusal.file), self._meta_dir)
         except SecretError as error:
@@ -265,7 +267,7 @@ class Bootstrap:
         return SecretError(f"{error.message.removesuffix('.')}; {note}" if note else error.message)
 
     def _fail_if_final(self, error: DSDBError, address: str) -> None:
-        """End the daemon after errors that a retry cannot change; ignore all others."""
+        """Raise a fatal error if retrying cannot resolve ``error``; otherwise do nothing."""
         if isinstance(error, NodeRemoved):
             raise RemovedError(error.message) from error
         if isinstance(error, SecretRefused):
@@ -275,14 +277,14 @@ class Bootstrap:
 
 
 def _longer(pause_s: float, addresses: int) -> float:
-    """The next pause before the addresses are asked again."""
+    """Return the delay before the next round of requests."""
     return min(pause_s * 1.5, max(_FIRST_PAUSE_S, _PAUSE_PER_ADDRESS_S * addresses), _LONGEST_PAUSE_S)
 
 
 async def check_lone_member(identity: Identity, join: tuple[str, ...], peers: PeerClient) -> None:
-    """Refuse to start a cluster of one whose join list leads to another cluster.
+    """Raise IdentityError if the join list of a single-node cluster points to a different cluster.
 
-    Raises IdentityError that names both clusters; silence of the list is no reason to refuse.
+    Unreachable addresses are ignored.
     """
     for address in join:
         try:

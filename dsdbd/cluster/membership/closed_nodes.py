@@ -1,4 +1,4 @@
-"""Which data nodes get no shards and no copies for now, although their own stay with them."""
+"""Determines which data nodes temporarily receive no new shards or replicas."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ if TYPE_CHECKING:
 
 
 def closed_nodes(node: LocalNode, detector: FailureDetector) -> tuple[int, ...]:
-    """Sorted ids of the data nodes that are down, paused, or have no room on their disks."""
+    """Return the sorted IDs of the data nodes that are down, paused or low on disk space."""
     paused = (one.id for one in lookups.paused_nodes(node.metadata.state, node.clock.now_ns()))
     return tuple(sorted({*detector.down(), *full_nodes(node, detector), *paused}))
 
 
 def full_nodes(node: LocalNode, detector: FailureDetector) -> set[int]:
-    """Ids of the data nodes that have no room on their disks, as far as this node knows."""
+    """Return the IDs of the data nodes that are known to be low on disk space."""
     found = detector.full()
     if node.data_id is not None and node.disks.is_short("data", "wal"):
         found.add(node.data_id)

@@ -1,4 +1,4 @@
-"""Compares the file that this node was started with (``-cluster``) with those of the other nodes, by their digests."""
+"""Compares the digest of this node's cluster file (``-cluster``) with the digests that peers report."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ _MAX_NAMED = 3
 
 
 class ClusterFiles:
-    """The digest of this node's file as it is now, and how the others' files differ from it."""
+    """Tracks the digest of this node's cluster file and reports nodes whose file differs."""
 
     def __init__(self, node: LocalNode, detector: FailureDetector) -> None:
         self._node = node
         self._detector = detector
         file = node.config.cluster_file
         self.digest = "" if file is None else file.digest
-        """Empty without a file."""
+        """The digest of the cluster file, or "" if the node has none."""
 
     def problem(self) -> str:
-        """The nodes whose files say something else, as a sentence that is the same on every node; else empty."""
+        """Return a warning that lists the nodes whose cluster files differ, or "" if all files match."""
         return difference({self._node.addresses.tcp: self.digest, **self._detector.cluster_files()})
 
     async def run(self) -> None:
@@ -49,7 +49,7 @@ class ClusterFiles:
                         self.digest = await asyncio.to_thread(cluster_file_digest, file.path)
                         seen = changed
                 except (OSError, ConfigError):
-                    pass  # half written or gone: what it said last counts until the next start
+                    pass  # partly written or missing: keep the previous digest
             problem = self.problem()
             if problem not in (said, ""):
                 log.warning("cluster files differ", reason=problem)
@@ -57,7 +57,7 @@ class ClusterFiles:
 
 
 def difference(digests: Mapping[str, str]) -> str:
-    """A sentence that names the nodes with another digest than most, by address; empty where all are equal."""
+    """Return a warning that lists the nodes whose digest differs from the most common one, or "" if all match."""
     groups: dict[str, list[str]] = {}
     for address, digest in sorted(digests.items()):
         if digest:

@@ -1,4 +1,4 @@
-"""Asks peers what a node that starts may have missed: newer directories of its own, or recovered metadata."""
+"""Checks with peers at startup whether this node's directories are stale or the metadata was recovered."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ _AGAIN_S = 1.0
 
 
 class PeerMemory(NamedTuple):
-    """What peers know that this node may have missed while it was away; zeros where no peer answers.
+    """What peers remember about this node; the values are zero or empty if no peer is reachable.
 
-    ``number``: the greatest that they remember of its directories. ``recovered_ns``: the newest recovery of the
-    metadata. ``addresses``: where they know this node.
+    ``number`` is the highest generation number that peers remember for its directories, ``recovered_ns`` is the time of
+    the latest metadata recovery, and ``addresses`` are the addresses under which peers know this node.
     """
 
     number: int
@@ -35,7 +35,7 @@ class PeerMemory(NamedTuple):
 
 
 async def ask_peers(node: LocalNode, marks: DiskMarks) -> PeerMemory:
-    """Ask before this node opens a directory or votes."""
+    """Collect what peers remember about this node; call this before opening a directory or voting."""
     known = {*marks.addresses, *(() if node.identity is None else node.identity.voters)} - {node.addresses.tcp}
     answers = [one for one in await asyncio.gather(*(_ask(node, one) for one in known)) if one is not None]
     return PeerMemory(
@@ -46,7 +46,7 @@ async def ask_peers(node: LocalNode, marks: DiskMarks) -> PeerMemory:
 
 
 async def catch_up(node: LocalNode, marks: DiskMarks) -> None:
-    """Where the metadata directory is an older copy, vote again once it has caught up with the cluster."""
+    """If the metadata directory is an older copy, wait until it has caught up and then resume voting."""
     while marks.has_old_metadata:
         try:
             await node.metadata.barrier(_BARRIER_TIMEOUT_S)
