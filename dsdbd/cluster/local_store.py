@@ -41,7 +41,7 @@ class LocalStore:
             return ""
         lost = dict.fromkeys(text for kind, text in self._marks.problems.items() if kind != "hh")
         if lost:
-            return "no points are stored or read here: " + "; ".join(lost)
+            return "this node cannot store or read points: " + "; ".join(lost)
         return "the storage is still opening" + (f": {self.progress}" if self.progress else "")
 
     @property
@@ -84,11 +84,11 @@ class LocalStore:
         live = lookups.all_shards(self._node.metadata.state) if losses.incomplete else ()
         if shards := sorted(place.shard.id for place in live if place.shard.id in losses.incomplete):
             yield (
-                f"points are lost: this node had the only copy of shards {shard_list(shards)}. Restore a backup if you "
-                f"have one, then {clear}"
+                f"points are lost: this node had the only replica of shards {shard_list(shards)}. Restore a "
+                f"backup if you have one, then {clear}"
             )
         for directory in losses.set_aside:
             yield (
-                "shards that the metadata does not know were set aside, and their points are not served. Load them "
-                f"with 'sudo dsdb import {directory}', then {clear}"
+                "shards that are not in the metadata were quarantined, and their points are not served. Load "
+                f"them with 'sudo dsdb import {directory}', then {clear}"
             )

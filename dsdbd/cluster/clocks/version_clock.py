@@ -46,8 +46,8 @@ After this timeout the write proceeds without it, which matters only if the host
 down.
 """
 _WILD = (
-    "this machine's clock is more than a day ahead of those of all other nodes that answer: nothing is stored, because "
-    "every later write would have to follow it; set it right, and write through another node until then"
+    "this host's clock is more than a day ahead of all reachable nodes: writes are rejected, because every later "
+    "write would inherit the wrong time; correct the clock, and write through another node until then"
 )
 
 

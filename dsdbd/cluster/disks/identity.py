@@ -147,8 +147,8 @@ def problem(paths: Mapping[Kind, str], situation: Situation, mark: Mark | None, 
         case Situation.EMPTY:
             disk, given = ("their disks", "the disks are") if many else ("its disk", "the disk is")
             return (
-                f"{where} {'are' if many else 'is'} empty, but this node has stored there: mount {disk}. If {given} "
-                f"lost, {flag}: {_given_up(paths)}"
+                f"{where} {'are' if many else 'is'} empty, but this node has stored data there before: mount "
+                f"{disk}. If {given} lost, {flag}: {_given_up(paths)}"
             )
         case Situation.FOREIGN:
             assert mark is not None
@@ -159,21 +159,21 @@ def problem(paths: Mapping[Kind, str], situation: Situation, mark: Mark | None, 
                 )
             whose = f"the {mark.directory} directory of node {mark.uuid} of cluster {mark.cluster_id}"
             return (
-                f"{where} is {whose}, not this node's: mount this node's own disk there. If that disk is lost, move "
-                f"the files to another place, keep them, and start again{_import_advice(paths, 'Its')}"
+                f"{where} is {whose}, not this node's: mount this node's own disk there. If that disk is lost, "
+                f"move the files elsewhere, keep them, and restart the node{_import_advice(paths, 'Its')}"
             )
         case Situation.OLDER:
             copies, newest, lost = ("older copies", "ones", "they are") if many else ("an older copy", "one", "that is")
             return (
-                f"{where} {'are' if many else 'is'} {copies} of this node's: put the newest {newest} back. If {lost} "
-                f"lost, {flag}: points of the older copy count where no other node has them"
-                + _import_advice(paths, "While the node is stopped, the")
-            )
+                f"{where} {'are' if many else 'is'} {copies} of this node's data: restore the newest {newest}. If "
+                f"{lost} lost, {flag}: points in the older copy are then used only if no other node has them"
+            ) + _import_advice(paths, "While the node is stopped, the")
         case Situation.NEWER:
             return (
-                f"{where} {'are' if many else 'is'} newer than the metadata directory, which is an older copy: put the "
-                f"newest one back. If that is lost, {flag}: shards that the older metadata do not know are set aside, "
-                f"not removed{_import_advice(paths, 'While the node is stopped, the')}"
+                f"{where} {'are' if many else 'is'} newer than the metadata directory, which is an older copy: "
+                f"restore the newest metadata directory. If it is lost, {flag}: shards that are missing from the "
+                "older metadata are quarantined, not "
+                f"deleted{_import_advice(paths, 'While the node is stopped, the')}"
             )
         case _:
             return ""
@@ -192,8 +192,10 @@ def _import_advice(paths: Mapping[Kind, str], start: str) -> str:
 
 def _given_up(kinds: Collection[Kind]) -> str:
     if set(kinds) == {Kind.HH}:
-        return "owners that were away take what they lack from each other, and what only this node kept is given up"
-    return "other nodes' copies fill it again, and points without another copy are given up"
+        return (
+            "owners that were down recover missing writes from each other, and hints that only this node held are lost"
+        )
+    return "the data is restored from replicas on other nodes, and points without another replica are lost"
 
 
 def _listed(paths: Mapping[Kind, str]) -> str:
@@ -214,8 +216,8 @@ def stranger(
         )
     whose = "another node" if owner is None else f"node {owner.uuid} of cluster {owner.cluster_id}"
     return (
-        f"{_listed(paths)} {'holds' if len(paths) == 1 else 'hold'} points of {whose}, and {meta_dir} does not say "
-        "that this node is that one. To continue as that node, mount or restore its metadata directory. If that "
-        "directory is lost, move the data, wal and hh directories to another place, start an empty node, and import "
-        "them."
+        f"{_listed(paths)} {'holds' if len(paths) == 1 else 'hold'} points of {whose}, but {meta_dir} does not "
+        "contain that node's identity. To continue as that node, mount or restore its metadata directory. If "
+        "that directory is lost, move the data, wal and hh directories elsewhere, start an empty node, and "
+        "import them."
     )

@@ -140,9 +140,9 @@ class DiskMarks:
         if self._record is None or not self._record.old_metadata:
             return ""
         return (
-            f"[meta] dir {self._meta_dir} is an older copy: this node has no vote until it has caught up with the "
-            "leader of the others. If they have none, start the missing nodes, or put the newest copy back; if "
-            f"all that is lost, start once with {FLAG}={self._record.number}"
+            f"[meta] dir {self._meta_dir} is an older copy: this node cannot vote until it has caught up with the "
+            "leader. If there is no leader, start the missing nodes or restore the newest copy; if both are "
+            f"lost, start once with {FLAG}={self._record.number}"
         )
 
     @property
@@ -295,9 +295,9 @@ class DiskMarks:
             except StartError as error:
                 return error.message
             if found is None or self._record is None or found.uuid != self._record.uuid or found.directory != kind:
-                return f"{SETTINGS[kind]} {path} is gone while this node runs: mount its disk again"
+                return f"{SETTINGS[kind]} {path} disappeared while this node was running: mount its disk again"
         if self._seen_marks and not (self._meta_dir / IDENTITY_FILE).exists():
-            return f"[meta] dir {self._meta_dir} is gone while this node runs: mount its disk again"
+            return f"[meta] dir {self._meta_dir} disappeared while this node was running: mount its disk again"
         return ""
 
     def refilled(self) -> None:
@@ -395,7 +395,7 @@ def _read_mark(path: Path) -> Mark | None:
 
 
 def _unreadable(path: Path, error: OSError) -> StartError:
-    return refusal(error, (path.parent,)) or StartError(f"cannot read {path}: {error.strerror}; look at its disk")
+    return refusal(error, (path.parent,)) or StartError(f"cannot read {path}: {error.strerror}; check the disk")
 
 
 def _has_shards(path: Path) -> bool:

@@ -83,8 +83,8 @@ def refusal(state: MetaState, request: JoinRequest) -> DSDBError | None:
         gave_up = tombstone.reason == ROLE_SWITCHED_OFF
         if tombstone.uuid == request.uuid and not gave_up and not _registered(state, request.uuid):
             return NodeRemoved(
-                f"this node was removed from the cluster as {tombstone.role.value} node {tombstone.id}. To bring the "
-                f"machine back as a new node, stop the daemon, {MOVE_ASIDE}, and start it with -join."
+                f"this node was removed from the cluster as {tombstone.role.value} node {tombstone.id}. To add "
+                f"the host again as a new node, stop the daemon, {MOVE_ASIDE}, and start it with -join."
             )
     wanted: list[tuple[Role, str]] = []
     if request.meta_http_addr:
@@ -103,11 +103,11 @@ def refusal(state: MetaState, request: JoinRequest) -> DSDBError | None:
     names = " and ".join(f"{role.value} node {node.id} ({node.tcp_addr}, uuid {node.uuid})" for role, node in taken)
     drops = " and ".join(role.drop_statement(node.id) for role, node in taken)
     return MembershipRefused(
-        f"node already exists: {names} {'is' if len(taken) == 1 else 'are'} registered at this node's address with "
-        "another identity. If this is that machine, mount the disk with its metadata directory; if that is lost, run "
-        f"{drops} on a member and start this node again. If the statement is rejected because this node had the only "
-        "replica of a shard, keep its old directories, add FORCE, and afterwards load them with dsdb import. If two "
-        "machines share the address, change one."
+        f"node already exists: {names} {'is' if len(taken) == 1 else 'are'} registered at this node's address "
+        "with another identity. If this is the same host, mount the disk with its metadata directory; if that "
+        f"disk is lost, run {drops} on a member and start this node again. If the statement is rejected because "
+        "this node had the only replica of a shard, keep its old directories, add FORCE, and afterwards load "
+        "them with dsdb import. If two hosts share the address, change the address of one."
     )
 
 
@@ -121,7 +121,7 @@ def vote_loss(status_voters: tuple[str, ...], connected: frozenset[str], leaving
     if len(alive) > len(rest) // 2:
         return None
     silent = ", ".join(voter for voter in rest if voter not in connected)
-    return f"only {len(alive)} of the {len(rest)} meta nodes that would be left answer (silent: {silent})"
+    return f"only {len(alive)} of the {len(rest)} remaining meta nodes are reachable (unreachable: {silent})"
 
 
 def votes_without_registration(state: MetaState, voters: Iterable[str]) -> dict[str, bool]:
@@ -212,10 +212,10 @@ class Admission:
         between, since_s = self._between_votes
         # A different leader may already have promoted the other node.
         if between not in (request.tcp_addr, *raft.status().voters) and now_s - since_s < CATCH_UP_S:
-            raise Unavailable("another node is getting the vote of its new address")
+            raise Unavailable("another node is still becoming a voter under its new address")
         loss = vote_loss(raft.status().voters, _answering(raft), former)
         if loss is not None:
-            raise Unavailable(f"the vote of {former} is needed: {loss}")
+            raise Unavailable(f"the voter {former} is needed for a quorum: {loss}")
         self._between_votes = request.tcp_addr, now_s
         try:
             await self._voters.take_vote(former)
@@ -259,7 +259,7 @@ class Admission:
             data_id = result.value.id
         if meta_id is None and data_id is None:
             if metadata.state.feature_level < 2:
-                raise Unavailable("a node that only answers queries is admitted when all nodes run this version")
+                raise Unavailable("a query-only node can join only after all nodes have been upgraded to this version")
             await metadata.propose(CreateQueryNode(request.uuid, request.tcp_addr, request.tcp_addr))
         log.info("node joined", address=request.tcp_addr, meta_id=meta_id, data_id=data_id)
         self._warn_about_size()
@@ -294,9 +294,7 @@ class Admission:
             log.info("query node dropped", id=request.id)
         else:
             kind = f"{request.role} node" if request.role else "node"
-            raise MembershipRefused(
-                f"node not found: no {kind} has the number {request.id}; SHOW SERVERS lists the numbers"
-            )
+            raise MembershipRefused(f"node not found: no {kind} has the ID {request.id}; SHOW SERVERS lists the IDs")
         return encode(LeaveAnswer(self._node.metadata.state.index))
 
     async def sweep(self) -> None:
@@ -363,32 +361,35 @@ class Admission:
     async def _check(self, request: JoinRequest) -> None:
         if request.protocol != PROTOCOL:
             raise MembershipRefused(
-                f"the node speaks node protocol {request.protocol}, this cluster {PROTOCOL}; run equal versions"
+                f"the joining node uses node protocol {request.protocol}, but this cluster uses {PROTOCOL}; run "
+                "the same version on all nodes"
             )
         reason = refusal(self._node.metadata.state, request)
         if reason is not None:
             raise reason
         if (moved := self._node.peers.current(request.tcp_addr)) != request.tcp_addr:
-            raise Unavailable(f"the node that had the address {request.tcp_addr} is just getting that of {moved}")
+            raise Unavailable(f"the node that had the address {request.tcp_addr} is still moving to {moved}")
         try:
             answer = await hello(self._node.peers, request.tcp_addr)
         except ForeignCluster:
             raise
         except DSDBError as error:
             raise Unavailable(
-                f"cannot call {request.tcp_addr} back: {error.message}. The address a node advertises must reach it "
-                "from every member: set hostname (or -hostname) and [meta] bind-address on it accordingly."
+                f"cannot call {request.tcp_addr} back: {error.message}. A node's advertised address must be "
+                "reachable from every member: set hostname (or -hostname) and [meta] bind-address on that node "
+                "accordingly."
             ) from error
         level = self._node.metadata.state.feature_level
         if answer.feature_level < level:
             raise MembershipRefused(
-                f"the node runs DSDB {answer.version}, which does not know the metadata of this cluster (feature level "
-                f"{answer.feature_level}, the cluster has {level}); install the version of the members on it"
+                f"the node runs DSDB {answer.version}, which does not support this cluster's metadata (feature "
+                f"level {answer.feature_level}, the cluster has {level}); install the version that the members run"
             )
         if answer.uuid != request.uuid:
             raise MembershipRefused(
-                f"the address {request.tcp_addr} leads to another node (uuid {answer.uuid}). Set hostname (or "
-                "-hostname) on the joining node to a name that members resolve to it; localhost never does."
+                f"the address {request.tcp_addr} belongs to another node (uuid {answer.uuid}). Set hostname (or "
+                "-hostname) on the joining node to a name that the members resolve to that node; localhost does "
+                "not work."
             )
 
     async def _drop_data(self, data: DataNode, *, force: bool) -> None:
@@ -403,7 +404,12 @@ class Admission:
                 if any(place.shard.owners == (data.id,) for place in lookups.shards_of(entry.content))
             ]
             kept = (
-                f" Some are of what was dropped and is kept: SHOW DROPPED has {', '.join(dropped)}." if dropped else ""
+                (
+                    f" Some of these shards belong to dropped data that is still retained: see {', '.join(dropped)} "
+                    "in SHOW DROPPED."
+                )
+                if dropped
+                else ""
             )
             raise MetaRefused(
                 f'{error.message}: data node {data.id} has their only copy. "dsdb node remove {data.id}" moves it to '
@@ -426,8 +432,8 @@ class Admission:
         loss = vote_loss(raft.status().voters, _answering(raft), self._voters.vote_of(raft, meta.tcp_addr))
         if loss is not None and not force:
             raise MembershipRefused(
-                f"dropping meta node {meta.id} ({meta.tcp_addr}) would stop the metadata: {loss}. "
-                "Bring one of them back or drop a silent node first; FORCE drops it all the same."
+                f"dropping meta node {meta.id} ({meta.tcp_addr}) would lose the metadata quorum: {loss}. Restart "
+                "or drop an unreachable node first, or use FORCE to drop this node anyway."
             )
 
     async def _hand_over(self, raft: RaftNode, meta: MetaNode, request: LeaveRequest) -> bytes:
@@ -436,12 +442,14 @@ class Admission:
         try:
             await raft.transfer_leadership(_CHANGE_TIMEOUT_S)
         except NotCommitted as error:
-            raise Unavailable(f"cannot hand over the lead before leaving: {error.reason.lower()}; try again") from error
+            raise Unavailable(
+                f"cannot transfer leadership before leaving: {error.reason.lower()}; try again"
+            ) from error
         own = raft.self_address
         deadline_s = asyncio.get_running_loop().time() + _CHANGE_TIMEOUT_S
         while (leader := raft.status().leader or "") in ("", own):
             if asyncio.get_running_loop().time() > deadline_s:
-                raise NoLeader("no successor was elected; the node stays a member, try again")
+                raise NoLeader("no new leader was elected, so the node is still a member; try again")
             await asyncio.sleep(0.02)
         body = encode(msgspec.structs.replace(request, role="meta"))
         raw = await self._node.peers.call(leader, "POST", "/leave?forwarded=1", body, timeout_s=_FORWARD_TIMEOUT_S)
@@ -468,4 +476,4 @@ def _decode(body: bytes, kind: type[T]) -> T:
     try:
         return decode_json(body, kind)
     except msgspec.MsgspecError as error:
-        raise MembershipRefused(f"the request cannot be read: {error}. Run equal versions on all nodes.") from error
+        raise MembershipRefused(f"cannot decode the request: {error}. Run the same version on all nodes.") from error

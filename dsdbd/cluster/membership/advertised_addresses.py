@@ -49,9 +49,11 @@ def misleading_names(config: Config, is_loopback: Callable[[str], bool] = is_loo
     """
     hosts = dict.fromkeys(split_address(one)[0] for one in (config.bind_address, config.meta.http_bind_address))
     return tuple(
-        f"the name {host} leads to this machine's loopback address, so no other machine can reach this node: have it "
-        "lead to the machine's own address (see /etc/hosts), or write that address into [meta] bind-address and "
-        "http-bind-address, and start again"
+        (
+            f"the name {host} resolves to a loopback address, so other hosts cannot reach this node: make it resolve "
+            "to the host's network address (see /etc/hosts), or put that address in [meta] bind-address and "
+            "http-bind-address, and restart"
+        )
         for host in hosts
         if host and not _is_meant(host) and is_loopback(host)
     )

@@ -64,9 +64,12 @@ async def hello(peers: PeerClient, address: str, *, cluster_id: str | None = Non
     try:
         answer = decode_json(body, HelloAnswer)
     except msgspec.MsgspecError as error:
-        raise Unavailable(f"{address} answers, but not as a DSDB node") from error
+        raise Unavailable(f"{address} responded, but is not a DSDB node") from error
     if answer.protocol != PROTOCOL:
-        raise Unavailable(f"{address} speaks node protocol {answer.protocol}, this node {PROTOCOL}; run equal versions")
+        raise Unavailable(
+            f"{address} uses node protocol {answer.protocol}, but this node uses {PROTOCOL}; run the same version "
+            "on all nodes"
+        )
     return answer
 
 
@@ -170,9 +173,9 @@ class Bootstrap:
                 raise self._secret_error(rejections[0])
             if len(foreign) == len(addresses):
                 raise IdentityError(
-                    f"this node began to join cluster {identity.cluster_id}, but every address it knows belongs to "
-                    f"another one: {'; '.join(foreign)}. It has stored nothing yet: move its metadata directory to "
-                    "another place and start it again to join that."
+                    f"this node started to join cluster {identity.cluster_id}, but all known addresses belong to "
+                    f"another cluster: {'; '.join(foreign)}. The node has stored no data yet: to join the other "
+                    "cluster, move its metadata directory elsewhere and restart it."
                 )
             await asyncio.sleep(pause_s)
             pause_s = _longer(pause_s, len(addresses))
@@ -203,7 +206,7 @@ class Bootstrap:
                 return Silence(self._secret_error(error).message)
             if self._peers.security.secret == asked_with:
                 raise self._secret_error(error) from error
-            return Silence("asked before this node had the cluster secret")
+            return Silence("the request was sent before this node had the cluster secret")
         except DSDBError as error:
             return Silence(error.message)
         return Hello(
@@ -273,7 +276,7 @@ class Bootstrap:
         if isinstance(error, SecretRefused):
             raise self._secret_error(error) from error
         if isinstance(error, MembershipRefused):
-            raise IdentityError(f"{address} refuses this node: {error.message}") from error
+            raise IdentityError(f"{address} rejected this node: {error.message}") from error
 
 
 def _longer(pause_s: float, addresses: int) -> float:
@@ -293,8 +296,8 @@ async def check_lone_member(identity: Identity, join: tuple[str, ...], peers: Pe
             continue
         if answer.cluster_id and answer.cluster_id != identity.cluster_id:
             raise IdentityError(
-                f"this node already formed cluster {identity.cluster_id} by itself, but {address} belongs to "
-                f"cluster {answer.cluster_id}. To keep it apart, start it without -join. To have it join there, take "
-                'its points along ("dsdb backup" here, later "dsdb restore" there), stop it, '
+                f"this node already formed its own cluster {identity.cluster_id}, but {address} belongs to "
+                f"cluster {answer.cluster_id}. To keep it separate, start it without -join. To join the other "
+                'cluster, save its points ("dsdb backup" here, later "dsdb restore" there), stop it, '
                 f"{MOVE_ASIDE}, and start it again."
             )

@@ -67,8 +67,8 @@ def difference(digests: Mapping[str, str]) -> str:
     most = max(groups.values(), key=len)
     others = [address for group in groups.values() if group is not most for address in group]
     return (
-        f"the cluster file of {_names(others)} says something else than that of {_names(most)}: "
-        "copy the right one to all machines"
+        f"the cluster file on {_names(others)} differs from the file on {_names(most)}: copy the correct file to "
+        "all hosts"
     )
 
 
