@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 
 class Addresses(msgspec.Struct, frozen=True):
-    """This node's advertised ``host:port`` addresses; an address is empty if the service is disabled.
+    """The advertised ``host:port`` addresses of this node; an address is empty if the service is disabled.
 
     ``http`` is the address of the HTTP API. ``data_http`` equals ``http`` on a data node.
     """
@@ -99,7 +99,7 @@ class LocalNode(msgspec.Struct, dict=True):
 
     @property
     def data_id(self) -> int | None:
-        """This node's data node ID, or None if it does not have the data role."""
+        """The data node ID of this node, or None if it does not have the data role."""
         return None if self.identity is None else self.identity.data_id
 
     @property

@@ -1,7 +1,7 @@
-"""Waits until this node's copy of the metadata is new enough to serve requests.
+"""Waits until this node's copy of the metadata is recent enough to serve requests.
 
-After a start or a pause the copy may miss what was committed meanwhile, and any copy may be a moment behind: neither
-may make a node answer that a database does not exist, or leave out new shards.
+The copy may be stale after a startup or a pause, and always lags slightly. This must never cause a node to report that
+a database does not exist, or to omit new shards.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ _LOOK_S = 0.05
 
 
 async def reach_index(node: LocalNode, index: int, timeout_s: float) -> None:
-    """Wait until this node's metadata are as new as those of the requesting node, which has ``index``.
+    """Wait until the local metadata has reached ``index``, the index of the requesting node.
 
-    With older metadata this node might take itself for an owner, or a new shard for a dropped one. Raises
-    ShardUnavailable after ``timeout_s``: nothing was done, another owner or a retry may succeed. Use less than the
-    time-out of the request, so that the requesting node gets this error.
+    With older metadata, this node could wrongly consider itself an owner, or mistake a new shard for a dropped one.
+    Raises ShardUnavailable after ``timeout_s``; nothing has been done, and another owner or a retry may succeed. Pass
+    less than the request timeout, so that the requesting node receives this error.
     """
     metadata = node.metadata
     if not await metadata.wait_index(index, timeout_s):
@@ -38,26 +38,26 @@ async def reach_index(node: LocalNode, index: int, timeout_s: float) -> None:
 
 
 class MetadataCatchUp:
-    """Catches up after a start and after each absence; one per node, to be used on the event loop."""
+    """Brings the local metadata up to date after startup and after each outage. Use it on the event loop."""
 
     def __init__(self, node: LocalNode, detector: FailureDetector) -> None:
         self._node = node
         self._detector = detector
         self._caught_up: int | None = None
-        """The last absence after which this node has caught up."""
+        """The value of the detector's absence counter when this node last caught up."""
         self._knows_time = False
         self._tried_s = float("-inf")
 
     @property
     def caught_up(self) -> bool:
-        """Whether ``catch_up`` has nothing to do any more."""
+        """Whether the metadata has caught up since the last startup or outage."""
         return self._caught_up is not None and self._caught_up == self._detector.absence()
 
     async def catch_up(self) -> None:
-        """Once after the start, and after each absence: wait for everything that was committed, and for the time.
+        """Wait for all committed metadata and for the cluster time, once after startup and after each outage.
 
-        Without a leader, or with one whose disk is full, the node serves from the copy it has, which is enough for the
-        shards it knows of. Raises Unavailable while it has none.
+        If there is no leader, or the leader's disk is full, the node serves from its local copy, which is sufficient
+        for known shards. Raises Unavailable if there is no local copy.
         """
         if self.caught_up:
             return
@@ -71,7 +71,7 @@ class MetadataCatchUp:
         self._caught_up = caught_up
 
     async def _catch_up_metadata(self) -> int | None:
-        """The absence after which this node has caught up; None where it has not."""
+        """Try to catch up; return the detector's absence counter on success, otherwise None."""
         node, now_s = self._node, asyncio.get_running_loop().time()
         if now_s - self._tried_s < _AGAIN_S and node.metadata.state.index and not node.metadata.leader():
             return None
@@ -86,9 +86,9 @@ class MetadataCatchUp:
         return absence
 
     async def _barrier(self, timeout_s: float) -> None:
-        """Apply every change committed so far, as soon as there is a leader: a node that starts does not know it yet.
+        """Apply every change committed so far, waiting for a leader to become known if necessary.
 
-        Raises NoLeader, DiskFull.
+        Raises NoLeader and DiskFull.
         """
         deadline_s = asyncio.get_running_loop().time() + timeout_s
         while True:
@@ -101,7 +101,7 @@ class MetadataCatchUp:
             await asyncio.sleep(_LOOK_S)
 
     async def newer(self) -> bool:
-        """Apply every change committed so far; returns whether there were any. Raises NoLeader."""
+        """Apply every change committed so far, and return True if there were any. Raises NoLeader."""
         before = self._node.metadata.state.index
         await self._node.metadata.barrier(_CONFIRM_TIMEOUT_S)
         return self._node.metadata.state.index > before

@@ -1,7 +1,7 @@
-"""Metadata backend of a node without a vote: long-polls the meta nodes and proposes through them.
+"""The metadata backend of a non-voter, which long-polls the meta nodes and sends proposals through them.
 
-Every state it receives is kept on disk, so that the node starts, serves reads and accepts writes for existing shards
-while no meta node answers. The copy is only a cache: a damaged one is deleted and fetched again.
+Every state received is cached on disk, so that the node can start, serve reads and accept writes to existing shards
+while no meta node is reachable. A corrupt cache is deleted and fetched again.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ log = structlog.get_logger("follower")
 LONG_POLL_S = 5.0
 """How long a meta node keeps a poll open while neither the metadata nor the leader changes."""
 EXECUTE_TIMEOUT_S = 5.0
-"""How long a meta node tries to get a command committed before it answers."""
+"""How long a meta node tries to commit a command before it responds."""
 NO_VOTE = "does not vote on the metadata"
-"""End of the sentence with which a node without a vote refuses a follower."""
+"""The suffix of the error with which a non-voter rejects a follower's request."""
 _GRACE_S = 2.0
 _PAUSE_S = 0.5
 _DOWN_TIMEOUT_S = 0.5
@@ -39,7 +39,7 @@ _DOWN_TIMEOUT_S = 0.5
 
 
 class MetadataFollower:
-    """Follows the meta nodes named in the state it holds, or those it was given at first."""
+    """Follows the metadata by polling the meta nodes in the current state, or initially ``first_nodes``."""
 
     def __init__(
         self,
@@ -52,7 +52,7 @@ class MetadataFollower:
         join: tuple[str, ...] = (),
         on_fatal: Callable[[DSDBError], None],
     ) -> None:
-        """``join``: addresses to ask where no other leads to a leader, because all meta nodes may have moved."""
+        """Create a follower; ``join`` lists fallback addresses in case all known meta nodes have moved."""
         self.raft = None
         self._metadata = metadata
         self._peers = peers
@@ -66,7 +66,7 @@ class MetadataFollower:
         self.last_contact_s: float | None = None
 
     async def start(self) -> None:
-        """Publish the kept copy, if there is a newer one than this node has, and begin to follow."""
+        """Publish the cached state if it is newer than the current state, and start polling."""
         state = read_cache(self._cache)
         if state is not None and state.index > self._metadata.state.index:
             self._metadata.publish(state)
@@ -74,7 +74,7 @@ class MetadataFollower:
         self._task.add_done_callback(self._ended)
 
     def _ended(self, task: asyncio.Task[None]) -> None:
-        """End the daemon when following failed: it must not serve with old metadata."""
+        """Stop the daemon if the polling task failed, because it must not serve stale metadata."""
         if not task.cancelled() and (error := task.exception()) is not None:
             log.error("internal error while following the metadata", exc_info=error)
             self._on_fatal(Unavailable(f"following the metadata failed: {error!r}; restart the daemon"))
@@ -88,7 +88,7 @@ class MetadataFollower:
             self._task = None
 
     def leader(self) -> str:
-        """Raft address of the leader as the last answering meta node knew it."""
+        """Return the leader's Raft address, as reported by the meta node that last responded."""
         return self._leader
 
     async def propose(self, envelope: bytes, timeout_s: float) -> bytes:
@@ -97,7 +97,7 @@ class MetadataFollower:
         outcome_unknown = False
         for address in self._nodes():
             try:
-                # Longer than the meta node tries: its reason is worth more than a time-out that leaves all open.
+                # Wait longer than the meta node tries: its error is more useful than a timeout with an unknown outcome.
                 patience_s = max(timeout_s, EXECUTE_TIMEOUT_S) + _GRACE_S
                 return await self._peers.call(address, "POST", "/execute", envelope, timeout_s=patience_s)
             except (NoLeader, OutcomeUnknown) as error:
@@ -113,7 +113,7 @@ class MetadataFollower:
         raise ProposalFailed("; ".join(reasons) or "no meta node is known", outcome_unknown=outcome_unknown)
 
     async def barrier(self, timeout_s: float) -> int:
-        """An index that was committed after the call began; raises ProposalFailed."""
+        """Return an index that was committed after this call started. Raises ProposalFailed."""
         reasons: list[str] = []
         for address in self._nodes():
             try:
@@ -124,7 +124,7 @@ class MetadataFollower:
         raise ProposalFailed("; ".join(reasons) or "no meta node is known", outcome_unknown=False)
 
     def _nodes(self) -> list[str]:
-        # Not all of them vote; those that do not say so at once.
+        # Some meta nodes are not voters; they reject the request immediately.
         known = [node.tcp_addr for node in self._metadata.state.meta_nodes if node.tcp_addr != self._own_address]
         known.sort(key=lambda address: (self._peers.lately_away(address), address != self._leader))
         return list(dict.fromkeys((*(known or self._first_nodes), *self._join)))
@@ -147,11 +147,11 @@ class MetadataFollower:
                         said.add(error.message)
                         log.warning("waiting for the metadata", reason=error.message)
             else:
-                # No meta node answers, or none that does knows a leader.
+                # No meta node is reachable, or no reachable meta node knows a leader.
                 await asyncio.sleep(_PAUSE_S)
 
     async def _poll(self, address: str) -> None:
-        """Ask one meta node for a state newer than ours; returns after an answer, with or without a new state."""
+        """Long-poll one meta node, and publish the state in the response if it is newer than the local state."""
         index = self._metadata.state.index
         # Without a leader this node is not ready, so the response must not wait. A meta node of an earlier version
         # ignores the leader parameter, but responds immediately to an outdated index.
@@ -170,7 +170,7 @@ class MetadataFollower:
         await asyncio.to_thread(self._save, state)
 
     def _save(self, state: MetaState) -> None:
-        """Keep a copy for the next start; failing to is no reason to stop following."""
+        """Cache the state for the next startup; a failure is only logged."""
         try:
             write_cache(self._cache, state)
         except OSError as error:

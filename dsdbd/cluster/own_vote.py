@@ -1,11 +1,11 @@
-"""The part of this node in Raft: it votes, is about to, or follows the nodes that do.
+"""Manages this node's Raft role: voter, learner or metadata follower.
 
-A meta node may vote. Whether it does is for the leader to decide: it offers a vote, the node starts Raft as a learner,
-and gets the vote when it has caught up. A node without a vote keeps no Raft log; it follows the metadata like a data
-node. ``Identity.follows`` says which of the two a node was when it stopped.
+The leader decides which meta nodes vote. It sends an offer, the node starts Raft as a learner, and the leader promotes
+it once it has caught up. A non-voter has no Raft log and follows the metadata like a data node. ``Identity.follows``
+records the role across restarts.
 
-The log of a node that begins to follow goes, except after a recovery (``dsdbd.meta.recovery``): then it is laid aside,
-because it may hold the only trace of what the recovery gave up.
+A node that becomes a follower deletes its Raft log. After a recovery (``dsdbd.meta.recovery``) the log is renamed
+instead, because it may be the only record of the changes that the recovery discarded.
 """
 
 from __future__ import annotations
@@ -37,23 +37,23 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("daemon")
 _CATCH_UP_S = 30.0
-"""The leader waits less for a node to which it has offered a vote."""
+"""Longer than the leader waits for a node that it has offered to promote."""
 
 
 class RaftListener(Protocol):
     """Accepts Raft connections for this node."""
 
     def open_raft(self, raft: RaftNode) -> None:
-        """Pass them to this Raft node."""
+        """Route incoming Raft connections to ``raft``."""
         ...
 
     def close_raft(self) -> None:
-        """Refuse them."""
+        """Stop accepting Raft connections."""
         ...
 
 
 class OwnVote:
-    """Starts Raft or a follower of the metadata, and changes between the two; to be used on the event loop."""
+    """Starts either Raft or a metadata follower, and switches between them. Use it on the event loop."""
 
     def __init__(self, node: LocalNode, marks: DiskMarks) -> None:
         self._node = node
@@ -64,9 +64,9 @@ class OwnVote:
         self._offered_s = float("-inf")
 
     async def start(self, listener: RaftListener) -> None:
-        """Continue as the node that the identity describes; the stored metadata is there on return.
+        """Start in the role that the identity records; the stored metadata is loaded when this returns.
 
-        Raises StorageCorrupt, StartError.
+        Raises StorageCorrupt and StartError.
         """
         self._listener = listener
         identity, is_member = self._identity, self._identity.phase is Phase.MEMBER
@@ -79,13 +79,13 @@ class OwnVote:
         self._started.set()
 
     async def take(self, voters: tuple[str, ...], recovered_ns: int) -> None:
-        """Start Raft as a learner of these voters, who are about to give this node a vote; idempotent.
+        """Start Raft as a learner of ``voters``, which are about to promote this node; idempotent.
 
-        Raises MembershipRefused where this node may not vote, and the errors of a start.
+        Raises MembershipRefused if this node may not vote, and any error that ``start`` raises.
         """
         # The node serves requests while it starts, and an offer at that time would start a second Raft instance.
         await self._started.wait()
-        # The offer may come before a probe has told of the recovery.
+        # The offer may arrive before a probe has reported the recovery.
         await self.yield_to_recovery(recovered_ns)
         async with self._changing:
             node, raft = self._node, self._node.metadata.raft
@@ -109,9 +109,9 @@ class OwnVote:
         log.info("vote offered, catching up with the voters", voters=list(voters))
 
     async def change_address(self, voters: tuple[str, ...]) -> Identity:
-        """Start Raft again under this node's new address: the voters have ended the vote of the former one.
+        """Restart Raft under this node's new address, after the voter at the previous address was removed.
 
-        The stored identity, which is returned, is that of a node that joins: a crash leaves one that gets a vote.
+        Stores and returns an identity in the phase ``joining``, so that the node is still promoted after a crash.
         """
         async with self._changing:
             node = self._node
@@ -124,9 +124,10 @@ class OwnVote:
             return joining
 
     async def give_up(self, voters: tuple[str, ...], *, may_return: bool) -> None:
-        """Follow the voters: the cluster has taken this node's vote; ``may_return``: it may get one again.
+        """Become a metadata follower after this node was removed from the voters.
 
-        The identity is stored before the log goes, so a crash between leaves a directory nobody reads.
+        ``may_return`` means that the node may become a voter again. The identity is stored before the Raft log is
+        deleted, so a crash in between only leaves an unused directory.
         """
         async with self._changing:
             node = self._node
@@ -137,7 +138,7 @@ class OwnVote:
                     await node.update_identity(follows=False, meta_id=None)
                 return
             if may_return and time.monotonic() - self._offered_s < _CATCH_UP_S:
-                # The offer is newer than the end of an earlier vote, and than a join response that gave no vote.
+                # The offer supersedes an earlier demotion, and a join response that did not make this node a voter.
                 if self._identity.follows:
                     await node.update_identity(follows=False)
                 return
@@ -156,9 +157,9 @@ class OwnVote:
             await follower.start()
 
     async def yield_to_recovery(self, recovered_ns: int) -> None:
-        """Follow metadata that were recovered since this node's Raft log was written, which is laid aside.
+        """Move the Raft log aside and become a follower if the metadata was recovered on another node.
 
-        Before the start, too, so that former voters do not elect a leader of their own.
+        This also runs before Raft starts, so that the previous voters do not elect a separate leader.
         """
         async with self._changing:
             identity, node = self._identity, self._node
@@ -167,7 +168,7 @@ class OwnVote:
                 return
             ended, directory = node.metadata.backend, node.config.meta.dir
             state = node.metadata.state if ended else (await asyncio.to_thread(read_metadata, directory)).state
-            # It names the nodes to follow, and serves until one of them answers.
+            # The cached state lists the nodes to follow, and is served until one of them responds.
             await asyncio.to_thread(write_cache, directory / CACHE_NAME, state)
             await node.update_identity(follows=True, recovered_ns=recovered_ns)
             follower = None if ended is None else self._make_follower(identity.voters)
@@ -204,7 +205,7 @@ class OwnVote:
             await backend.stop()
 
     def _lay_aside(self) -> Path | None:
-        """Move a Raft log that does not count any more to another name."""
+        """Rename the obsolete Raft directory and return its new path, or None if there is no journal."""
         directory = self._node.config.meta.dir / "raft"
         if not (directory / "raft.journal").exists():
             return None
@@ -220,7 +221,7 @@ class OwnVote:
 
         # Raft calls these three on its own thread.
         def publish(state: MetaState) -> None:
-            # A learner applies what this node has followed before.
+            # A learner replays entries that this node has already seen as a follower.
             if state.index >= known:
                 node.metadata.publish(state)
 
@@ -229,12 +230,12 @@ class OwnVote:
 
         def refused(peer: str, sentence: str) -> None:
             if node.peers.current(peer) != peer:
-                return  # the peer has a new address, and its vote is about to follow
+                return  # the peer has moved, and its voter address is about to be updated
             log.warning("peer refused", peer=peer, reason=sentence)
             loop.call_soon_threadsafe(node.refused_peers.note, peer, sentence)
 
         if identity.tcp_addr != node.addresses.tcp:
-            # Its vote belongs to the former address until the leader has changed that (``membership.renaming``).
+            # The node votes under its previous address until the leader updates it (``membership.renaming``).
             node.peers.follow(identity.tcp_addr, node.addresses.tcp)
         raft = RaftNode(
             self_address=identity.tcp_addr,
@@ -245,7 +246,7 @@ class OwnVote:
             timings=RaftTimings(
                 election_timeout_s=max(config.meta.election_timeout_s, config.meta.heartbeat_timeout_s),
                 leader_lease_s=config.meta.leader_lease_timeout_s,
-                # More than ten heartbeats in an election timeout are of no use: no write waits for one.
+                # More than ten heartbeats per election timeout are useless, because writes never wait for a heartbeat.
                 append_period_s=max(config.meta.commit_timeout_s, config.meta.election_timeout_s / 10),
             ),
             on_fatal=fatal,
@@ -261,7 +262,7 @@ class OwnVote:
         self._listener.open_raft(raft)
 
     def _refuse_lost_log(self, identity: Identity) -> None:
-        """Without its log the node would not know its votes, and could vote twice in the same term."""
+        """Raise StorageCorrupt if a voter's Raft log is missing, because it could vote twice in one term."""
         directory = self._node.config.meta.dir / "raft"
         if identity.phase is Phase.MEMBER and not (directory / "raft.journal").exists():
             raise StorageCorrupt(
@@ -271,7 +272,7 @@ class OwnVote:
             )
 
     def _refuse_half_recovery(self, identity: Identity) -> None:
-        """By its log this node has a vote from before a recovery, by its identity it was recovered."""
+        """Raise StartError if the identity records a recovery that the Raft log does not reflect."""
         raft, state = self._node.metadata.raft, self._node.metadata.state
         votes = raft is not None and identity.tcp_addr in raft.status().voters
         if votes and state.recovered_ns < identity.recovered_ns:
@@ -279,9 +280,9 @@ class OwnVote:
 
 
 async def _start_whole(raft: RaftNode) -> None:
-    """Start a Raft node; a daemon that is told to stop meanwhile lets the start end first and then stops the node.
+    """Start a Raft node; if cancelled, let the startup finish and then stop the node.
 
-    A start broken off in the middle would leave its connections to a thread that is gone.
+    An interrupted startup would leave connections attached to a thread that no longer exists.
     """
     starting = asyncio.ensure_future(raft.start())
     try:

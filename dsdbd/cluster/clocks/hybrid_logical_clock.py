@@ -25,7 +25,7 @@ AHEAD_NS = 5_000_000_000
 Such versions are harmless and need no action once the fast clock has been corrected.
 """
 FAR_NS = 24 * 3_600 * 10**9
-"""A wall clock that is so far ahead of all others gives no versions, because every later write would have to follow."""
+"""A node whose clock is this far ahead of all peers issues no versions. All later writes would inherit the error."""
 UNGIVEN = (1 << 63) - 1
 """The sentinel returned when no version may be issued. It is higher than any ceiling."""
 

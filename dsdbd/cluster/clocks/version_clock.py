@@ -55,7 +55,7 @@ class PeerClocks(Protocol):
     """The source of clock readings and versions from other nodes."""
 
     def clock_readings(self) -> list[tuple[float, float]]:
-        """When each was read last, by a monotonic clock, and how many seconds it is ahead of this node's."""
+        """Return each peer's last clock reading time (monotonic) and its lead over this node in seconds."""
 
     def on_version(self, callback: Callable[[int], None]) -> None:
         """Register a callback that receives the newest version reported by a peer."""

@@ -31,7 +31,7 @@ class _Content(msgspec.Struct, frozen=True):
 
 
 class Losses:
-    """This node's unresolved data losses. Thread-safe; mutating methods block and can raise OSError."""
+    """The unresolved data losses of this node. Thread-safe; mutators block and can raise OSError."""
 
     def __init__(self, meta_dir: Path) -> None:
         """Read the file, if it exists. Raises StartError."""

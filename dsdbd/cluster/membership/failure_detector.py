@@ -1,7 +1,7 @@
-"""Failure detection: every node probes every other node twice a second, over a connection of its own.
+"""Failure detection: every node probes every other node twice a second over a dedicated connection.
 
-``peer_state`` decides what the answers mean. A node that is down gets no writes, reads or copies until it answers, so
-that no request waits for a time-out. Services that act on the return of a node register a callback.
+``peer_state`` interprets the responses. A node that is down receives no writes, reads or shard transfers until it
+responds again, so that requests do not wait for timeouts. Services can register callbacks for a node's recovery.
 """
 
 from __future__ import annotations
@@ -48,15 +48,15 @@ log = structlog.get_logger("detector")
 _TICK_S = 0.2
 _LEAST_PAUSE_S = 0.05
 _DOWN_PROBE_S = 1.0
-"""Time-out of a probe of a node that is down and sends nothing; the next probe follows at once."""
+"""The probe timeout for a node that is down and has sent nothing; the next probe follows immediately."""
 _ELECTION_S = 10.0
-"""How long a new leader is expected. An election takes up to three seconds; restarting the only meta node, longer."""
+"""How long to expect a new leader. An election takes up to three seconds; restarting a lone meta node takes longer."""
 _START_S = 5.0
-"""Peers that this node finds so soon after its start may still count it as down."""
+"""Peers discovered within this time after startup may still consider this node down."""
 
 
 class FailureDetector:
-    """Probes all peers of a node and keeps their states; to be used on the event loop."""
+    """Probes all peers and tracks their state. Use it on the event loop."""
 
     def __init__(self, node: LocalNode, marks: DiskMarks) -> None:
         self._node = node
@@ -80,19 +80,19 @@ class FailureDetector:
         node.health.register_warnings("network", self.link_problems)
         node.health.register_warnings("clock", lambda: [f"{one}: set it right" for one in self.clock_problems()])
 
-    # --- questions
+    # --- queries
 
     def is_down(self, data_id: int) -> bool:
-        """Whether a data node is down; False for this node and for one that was not probed yet."""
+        """Return True if a data node is down; the local node and nodes not yet probed count as up."""
         watched = self._by_data_id.get(data_id)
         return watched is not None and watched.state.is_down
 
     def down(self) -> set[int]:
-        """Ids of the data nodes that are down."""
+        """Return the IDs of the data nodes that are down."""
         return {number for number, watched in self._by_data_id.items() if watched.state.is_down}
 
     def full(self) -> set[int]:
-        """Ids of the other data nodes whose disks have no room for points, as they said last."""
+        """Return the IDs of the other data nodes that last reported a full disk."""
         return {number for number, watched in self._by_data_id.items() if watched.is_full}
 
     def restricting_series(self) -> set[int]:
@@ -113,71 +113,71 @@ class FailureDetector:
         return watched.address if watched.may_restrict_series or watched.restricts_series is not None else None
 
     def was_paused(self) -> bool:
-        """Whether this process was paused until just now, before the detector has noted it. Any thread may call it."""
+        """Return True if this process was just paused and the detector has not yet noticed. Thread-safe."""
         return self._ticks.was_paused(elapsed_s())
 
     def absence(self) -> int | None:
-        """How often peers counted this node as down; None while one may do so. Any thread may call it.
+        """Return how often peers have considered this node down, or None while a peer still may. Thread-safe.
 
-        In such a time nobody tells this node of new shards and policies.
+        While it is considered down, the node is not notified of new shards and retention policies.
         """
         return None if self._is_excluded or self.was_paused() else self._absences
 
     def may_have_missed_writes(self) -> bool:
-        """Whether peers may have writes that did not reach this node yet. Any thread may call it."""
+        """Return True if peers may hold writes that have not reached this node yet. Thread-safe."""
         return self._is_excluded or self._misses_writes or self.was_paused()
 
     def counts_as_down(self, uuid: str) -> bool:
-        """Whether a node is down for this one, so that it gets no writes from here."""
+        """Return True if this node considers the peer ``uuid`` down and therefore sends it no writes."""
         watched = self._watched.get(uuid)
         return watched is not None and watched.state.is_down
 
     def reports_missed_writes(self, data_id: int) -> bool:
-        """Whether a data node reports if it took writes that this node may miss."""
+        """Return True if a data node is able to report whether it holds writes that this node is missing."""
         watched = self._by_data_id.get(data_id)
         return watched is not None and watched.owes_writes is not None
 
     def down_for_s(self, data_id: int) -> float | None:
-        """Seconds since a data node went down, None while it is up or unknown."""
+        """Return the seconds since a data node went down, or None if it is up or unknown."""
         watched = self._by_data_id.get(data_id)
         if watched is None or not watched.state.is_down:
             return None
         return time.monotonic() - watched.state.since_s
 
     def is_clean(self, data_id: int) -> bool:
-        """Whether a data node answers, has its storage open, and its copies equal those of others, as it said last."""
+        """Return True if a data node is up and last reported open storage and consistent replicas."""
         watched = self._by_data_id.get(data_id)
         return watched is None or (watched.serves and watched.settled and not watched.state.is_down)
 
     def clear_indexes(self) -> dict[int, int]:
-        """What each data node that answers reported last of its stale replicas (``StaleReplicas.clear_index``)."""
+        """Return the last ``StaleReplicas.clear_index`` reported by each reachable data node."""
         return {
             number: watched.clear_index for number, watched in self._by_data_id.items() if not watched.state.is_down
         }
 
     def max_hint_age_s(self, uuids: Iterable[str]) -> float:
-        """The greatest age at which one of these nodes delivers a hint, as each reported last; 0 without nodes.
+        """Return the highest maximum hint age reported by the given nodes, or 0 if there are no nodes.
 
-        UNTOLD_S where one has not reported yet. Any thread may call it.
+        Returns UNTOLD_S if any of the nodes has not reported yet. Thread-safe.
         """
         watched = [self._watched.get(uuid) for uuid in uuids]
         told = [UNTOLD_S if one is None else one.kept_for_s for one in watched]
         return UNTOLD_S if UNTOLD_S in told else max(told, default=0.0)
 
     def common_feature_level(self) -> int:
-        """The highest feature level of the metadata that every node of the cluster knows; 0 while one is down."""
+        """Return the highest metadata feature level that all nodes support, or 0 while any node is down."""
         watched = [self._watched.get(uuid) for uuid in self._node.members - {self._node.uuid}]
         levels = [0 if one is None or one.state.is_down else one.feature_level for one in watched]
         return min([FEATURE_LEVEL, *levels])
 
     def newest_recovery_ns(self) -> int:
-        """The newest recovery of the metadata that any node has told of (``MetaState.recovered_ns``)."""
+        """Return the time of the latest metadata recovery that any peer has reported."""
         return max((one.recovered_ns for one in self._watched.values()), default=0)
 
     def leaderless_s(self) -> float:
-        """Seconds since this node last knew a leader that a majority follows; infinite before the first one.
+        """Return the seconds since this node last saw a leader with a quorum, or infinity if it never has.
 
-        It is 0 while there is one. Asking counts as knowing: a leader may come and go between two looks.
+        Returns 0 while there is a leader. Each call also checks for a leader, since one may come and go between ticks.
         """
         now_s = time.monotonic()
         if self._node.metadata.has_leader():
@@ -185,7 +185,7 @@ class FailureDetector:
         return now_s - self._led_s
 
     def is_cut_off(self) -> bool:
-        """Return whether this node reaches no majority of a cluster of three or more nodes."""
+        """Return True if the cluster has three or more nodes and this node cannot reach a majority."""
         reached, others = sum(not one.state.is_down for one in self._watched.values()), len(self._watched)
         return others > 1 and 2 * (1 + reached) <= 1 + others
 
@@ -211,7 +211,7 @@ class FailureDetector:
         return list(protection_gaps({self._node.addresses.tcp: self.protections, **peers}))
 
     def down_reasons(self) -> dict[str, str]:
-        """Why each node that is down counts as down, by its address."""
+        """Return the reason why each unreachable node is considered down, keyed by address."""
         return {
             one.address: f"{one.state.reason or 'it does not answer'}, for {self._age_s(one):.0f}s"
             for one in self._watched.values()
@@ -219,16 +219,16 @@ class FailureDetector:
         }
 
     def cluster_files(self) -> dict[str, str]:
-        """``WatchedPeer.cluster_file`` of each node that is up, by address."""
+        """Return the cluster file digest of each live peer, keyed by address."""
         return {one.address: one.cluster_file for one in self._watched.values() if not one.state.is_down}
 
     def answer_ages_s(self) -> dict[str, float]:
-        """Seconds since each node last answered, by address."""
+        """Return the seconds since each peer last responded, keyed by address."""
         now_s = time.monotonic()
         return {one.address: max(0.0, now_s - one.state.seen_s) for one in self._watched.values()}
 
     def agreed_time(self) -> AgreedTime | None:
-        """The time by the clocks of all members; None while no majority of them answers. Any thread may call it."""
+        """Return the time agreed by the members' clocks, or None if no majority is reachable. Thread-safe."""
         members, begin_ns = self._node.members, int(elapsed_s() * 1e9)
         others_ns = [
             one.clock_begin_ns + begin_ns
@@ -238,18 +238,18 @@ class FailureDetector:
         return agreed_time([self._node.clock.machine_ns(), *others_ns], len(members))
 
     def agreed_now_ns(self) -> int | None:
-        """The latest time that the clocks of a majority of the members have reached; None while nobody knows.
+        """Return the latest time that a majority of the members' clocks have reached, or None if unknown.
 
-        For all that cannot be undone, such as expiring points: the node's clock shows this machine's time where no
-        majority agrees on another one.
+        Use this for irreversible actions such as expiring points, because the node's clock falls back to the host's
+        time when no majority agrees.
         """
         agreed = self.agreed_time()
         return None if agreed is None else agreed.now_ns
 
     async def first_probes(self, timeout_s: float) -> None:
-        """Wait until each peer has told its time or failed to answer, for ``timeout_s`` at most.
+        """Wait up to ``timeout_s`` until every peer has reported its time or failed a probe.
 
-        The clock of a machine that has just started may be years off until it is set.
+        The clock of a host that has just booted may be off by years until it is synchronized.
         """
         self._follow_members()
         for _ in range(int(timeout_s / _LEAST_PAUSE_S)):
@@ -259,9 +259,9 @@ class FailureDetector:
         self._correct_clock()
 
     def clock_readings(self) -> list[tuple[float, float]]:
-        """When the clock of each peer that is up was read last, and how many seconds it is ahead of this node's.
+        """Return each live peer's last clock reading time and its lead over this node in seconds.
 
-        This node's clock counts as it is corrected.
+        The lead is measured against this node's corrected clock.
         """
         corrected_s = self._node.clock.correction_ns / 1e9
         return [
@@ -271,15 +271,15 @@ class FailureDetector:
         ]
 
     def clocks_ahead_s(self) -> dict[str, float]:
-        """How far the clock of each node that is up is ahead of this machine's, by address."""
+        """Return the seconds by which each live peer's clock is ahead of this host's clock, keyed by address."""
         return {one.address: one.state.clock_ahead_s for one in self._watched.values() if not one.state.is_down}
 
     def clock_problems(self) -> list[str]:
-        """Sentences about clocks that are off."""
+        """Return warnings about clock skew between this node and its peers."""
         return clock_problems(self.clocks_ahead_s())
 
     def figures(self) -> dict[str, dict[str, float]]:
-        """What is known of every node, by address: names as in ``dsdb_peer`` of the metrics."""
+        """Return the ``dsdb_peer`` metrics of every peer, keyed by address."""
         now_s, found = time.monotonic(), {}
         for one in self._watched.values():
             breakers_open, openings = self._node.peers.breaker_counts(one.address)
@@ -288,12 +288,12 @@ class FailureDetector:
         return found
 
     def link_problems(self) -> list[str]:
-        """Sentences about slow and lossy links to nodes that are up."""
+        """Return warnings about slow or lossy links to live peers."""
         found = {one.address: one.link.problem() for one in self._watched.values() if not one.state.is_down}
         return [f"{address}: {problem}" for address, problem in sorted(found.items()) if problem]
 
     def request_received(self, uuid: str) -> None:
-        """A request of a peer has arrived: where it counts as down, probe it now."""
+        """Record an incoming request from a peer, and probe the peer immediately if it is considered down."""
         watched = self._watched.get(uuid)
         if watched is None:
             return
@@ -302,28 +302,28 @@ class FailureDetector:
             watched.probe_now.set()
 
     def on_up(self, callback: Callable[[int], None]) -> None:
-        """Call on the event loop with the id of every data node that is up again."""
+        """Register a callback that is called on the event loop with the ID of each data node that comes back up."""
         self._on_up.append(callback)
 
     def on_serving(self, callback: Callable[[int], None]) -> None:
-        """Call on the event loop with the id of every data node that may serve requests again.
+        """Register a callback that is called on the event loop when a data node can serve requests again.
 
-        It is up and its storage is open, or the link to it, which lost or delayed packets, has recovered.
+        The callback receives the node ID when the node is up with open storage, or when a slow or lossy link recovers.
         """
         self._on_serving.append(callback)
 
     def on_process_lost(self, callback: Callable[[int, float], None]) -> None:
-        """Call on the event loop for every node that is down from now on or answers as another process.
+        """Register a callback that is called on the event loop when a peer goes down or has restarted.
 
-        With the node's number in versions, and for how many seconds it had not answered.
+        The callback receives the node ID used in the peer's write versions and the seconds since its last response.
         """
         self._on_process_lost.append(callback)
 
     def on_version(self, callback: Callable[[int], None]) -> None:
-        """Call on the event loop with the newest version that another node has seen, as often as it answers."""
+        """Register a callback that receives, on the event loop, the newest version in each probe response."""
         self._on_version.append(callback)
 
-    # --- work
+    # --- probing
 
     async def run(self) -> None:
         """Probe the peers; runs until cancelled."""
@@ -337,7 +337,7 @@ class FailureDetector:
                 if self._ticks.was_paused(gone_s):
                     log.warning("process was paused", lag_s=round(gone_s - self._ticks.elapsed_s, 1))
                     for watched in list(self._watched.values()):
-                        # What the peer did meanwhile is not known, as if it had been down.
+                        # The peer's activity during the pause is unknown, as if it had been down.
                         watched.excludes_us = True
                         watched.probe_now.set()
                         self._tell(self._on_up, watched)
@@ -360,16 +360,16 @@ class FailureDetector:
             await asyncio.gather(*tasks, return_exceptions=True)
 
     def _sum_up_reports(self) -> None:
-        """Sum up what the peers that are up report about this node."""
+        """Aggregate what the live peers report about this node."""
         others = [one for one in self._watched.values() if not one.state.is_down]
         was_left_out, self._is_excluded = self._is_excluded, any(one.excludes_us for one in others)
         self._absences += self._is_excluded and not was_left_out
         self._misses_writes = any(one.owes_writes for one in others)
 
     def _correct_clock(self) -> None:
-        """Correct the clock of this node where a majority of the members agrees on another time.
+        """Correct this node's clock if a majority of the members agree on a different time.
 
-        While no majority answers, the time that was agreed last counts, continued.
+        While no majority is reachable, the last agreed time is extrapolated.
         """
         clock, begin_ns = self._node.clock, int(elapsed_s() * 1e9)
         agreed = self.agreed_time()
@@ -387,7 +387,7 @@ class FailureDetector:
                 log.warning("clock is wrong, using the time of the other nodes", ahead_s=ahead_s)
 
     def _raft_ages_s(self) -> dict[str, float]:
-        """Seconds since other meta nodes last sent something over their Raft connections."""
+        """Return the seconds since each other meta node last sent data over its Raft connection."""
         raft = self._node.metadata.raft
         return {} if raft is None else raft.contact_ages_s()
 
@@ -428,7 +428,7 @@ class FailureDetector:
         _tell_each([partial(callback, watched.number, silent_s) for callback in self._on_process_lost])
 
     def _follow_members(self) -> None:
-        """Probe the members that the metadata names now, and no other node."""
+        """Update the set of probed peers to match the members in the current metadata."""
         state = self._node.metadata.state
         if state is self._seen_state:
             return
@@ -459,7 +459,7 @@ class FailureDetector:
             if time.monotonic() - began_s >= DOUBT_S and not watched.state.is_down:
                 # Waiting for the next tick would delay each step of confirming a slow link.
                 self._check_link(watched, time.monotonic())
-            # A peer that still counts this node as down notices at this request that it is up.
+            # Probe again promptly, so that a peer that still considers this node down notices that it is up.
             at_once = watched.excludes_us and not watched.state.is_down
             pause_s = _LEAST_PAUSE_S if at_once else until_beat_s(PROBE_PERIOD_S)
             with contextlib.suppress(TimeoutError):
@@ -499,9 +499,9 @@ class FailureDetector:
             watched.is_full, watched.restricts_series = answer.full, answer.restricts_series
             watched.accepts_batch_lists = answer.accepts_batch_lists
             watched.expects_leader, watched.protections = answer.expects_leader, answer.protections
-            # So that the versions of a node that has just joined are newer than those that others confirmed before.
+            # This keeps the versions of a newly joined node above those that other nodes have already acknowledged.
             _tell_each([partial(callback, answer.version) for callback in self._on_version])
-            # Not by reading the wall clock again, which may have been set meanwhile.
+            # Do not read the wall clock again, because it may have been stepped during the probe.
             received_ns = sent_ns + int((elapsed_s() - sent_s) * 1e9)
             ahead_s = clock_ahead_s(sent_ns, received_ns, answer.now_ns)
             watched.clock_begin_ns = sent_ns + int((ahead_s - sent_s) * 1e9)
@@ -517,7 +517,7 @@ class FailureDetector:
                 self.counters["returns"] += 1
                 watched.link.begin_anew()
             elif is_another:
-                # The process was replaced between two probes.
+                # The peer restarted between two probes.
                 self._tell_process_lost(watched, silent_s)
             if is_up_again or is_another:
                 node.peers.set_up(watched.address)
@@ -526,14 +526,14 @@ class FailureDetector:
                 self._tell(self._on_serving, watched)
 
     def _remember(self, watched: WatchedPeer, answer: ProbeAnswer) -> None:
-        """Remember the disk number of a peer, and end this node where the peer remembers a higher one of this node."""
+        """Record a peer's directory generation, and stop this node if the peer reveals that it is stale."""
         marks = self._marks
         known = marks.others.get(watched.uuid)
         marks.others[watched.uuid] = RememberedPeer(
             watched.address, max(answer.disk_number, 0 if known is None else known.number)
         )
         if 0 < marks.number < answer.remembered:
-            # No peer that knew it answered at the start.
+            # No peer that knew the higher generation was reachable at startup.
             self._node.fail(
                 StartError(
                     f"{watched.address} has seen newer directories of this node: these are older copies, and "

@@ -1,15 +1,14 @@
-"""Decides which cluster a new node belongs to, by the answers of the nodes in its join list. Pure.
+"""Decides which cluster a new node belongs to, based on responses from the nodes in its join list. Pure.
 
-The rule (every node evaluates it by itself, again and again, until it is a member):
+Every node evaluates these rules independently and repeatedly until it is a member:
 
-1. Addresses that answer as members of one cluster: join there, through whichever admits it. Members of two clusters
-   are a mistake in the list, and the node refuses to choose.
-2. Otherwise the node waits, unless *all* nodes that the lists lead to have answered "no cluster yet", each has heard
-   the same set of nodes, and this node is the first of them by address (of those with the meta role): then it founds
-   the cluster.
+1. If some addresses respond as members of one cluster, join it through any of them. If they belong to different
+   clusters, the join list is wrong and the node fails.
+2. Otherwise wait until *all* nodes reachable through the join lists report that they have no cluster and have
+   discovered the same set of nodes. The meta node with the lowest address then bootstraps the cluster.
 
-An empty join list is the one-node case of rule 2. Founding needs every listed node because a list whose silent member
-holds a cluster must never produce a second one; a node that waits says for whom.
+An empty join list is the single-node case of rule 2. Bootstrapping requires every listed node to respond, because an
+unreachable node may already belong to a cluster. A waiting node reports which nodes it is waiting for.
 """
 
 from __future__ import annotations
@@ -23,11 +22,11 @@ _MAX_REPEATED_REASON_CHARS = 120
 
 
 class Hello(msgspec.Struct, frozen=True):
-    """A node's answer to "who are you".
+    """A node's response to a discovery request.
 
-    ``cluster_id`` is empty while it belongs to none. ``join`` is its own list. ``heard`` are the uuids of the nodes
-    its list leads to, itself included, or empty while one of them has not answered. ``can_found`` is False for a node
-    without the meta role.
+    ``cluster_id`` is empty if the node has no cluster. ``join`` is its join list. ``heard`` holds the UUIDs of the
+    nodes it has discovered, including itself, and is empty until all of them have responded. ``can_found`` is False for
+    a node without the meta role.
     """
 
     uuid: str
@@ -39,7 +38,7 @@ class Hello(msgspec.Struct, frozen=True):
 
 
 class Silence(msgspec.Struct, frozen=True):
-    """An address that gave no usable answer, and why."""
+    """The reason why an address returned no usable response."""
 
     reason: str
 
@@ -48,24 +47,24 @@ Answer: TypeAlias = Hello | Silence
 
 
 class Found(msgspec.Struct, frozen=True):
-    """Found a new cluster now."""
+    """The decision to bootstrap a new cluster."""
 
 
 class Join(msgspec.Struct, frozen=True):
-    """Join the cluster that ``addresses`` answered for, through the first of them that can admit this node."""
+    """The decision to join a cluster through the first of ``addresses`` that can admit this node."""
 
     addresses: tuple[str, ...]
     cluster_id: str
 
 
 class Conflict(msgspec.Struct, frozen=True):
-    """Waiting is useless: the addresses lead to different clusters; ``reason`` names them."""
+    """The decision to fail because the join list spans several clusters, which ``reason`` lists."""
 
     reason: str
 
 
 class Wait(msgspec.Struct, frozen=True):
-    """Ask the nodes of ``to_ask`` again; ``reason`` is a sentence for the log."""
+    """The decision to query the nodes again later; ``reason`` is the message to log."""
 
     reason: str
 
@@ -74,7 +73,7 @@ Decision: TypeAlias = Found | Join | Conflict | Wait
 
 
 class Myself(msgspec.Struct, frozen=True):
-    """The deciding node: its uuid, its advertised meta HTTP address, its join list and whether it has the meta role."""
+    """The local node: its UUID, advertised meta HTTP address, join list, and whether it may bootstrap."""
 
     uuid: str
     address: str
@@ -83,7 +82,7 @@ class Myself(msgspec.Struct, frozen=True):
 
 
 def decide(me: Myself, answers: Mapping[str, Answer]) -> Decision:
-    """Decide from the latest answer of every address asked; ``answers`` is keyed by the address as it was asked."""
+    """Decide whether to bootstrap, join, wait or fail, given the latest response from each queried address."""
     members = {
         address: answer.cluster_id
         for address, answer in answers.items()
@@ -117,7 +116,7 @@ def decide(me: Myself, answers: Mapping[str, Answer]) -> Decision:
 
 
 def _describe_silent(answers: Mapping[str, Answer]) -> list[str]:
-    """Return each address that did not answer, with the reason; a long reason is spelled out only once."""
+    """Return each unreachable address with the reason; a long reason is spelled out only once."""
     first_with: dict[str, str] = {}
     described = []
     for address, answer in answers.items():
@@ -129,16 +128,16 @@ def _describe_silent(answers: Mapping[str, Answer]) -> list[str]:
 
 
 def heard_by(me: Myself, answers: Mapping[str, Answer]) -> frozenset[str]:
-    """The uuids this node's list leads to, itself included; empty while one of them is silent or unasked."""
+    """Return the UUIDs of all discovered nodes, including this node, or an empty set until all have responded."""
     if _unasked(me, answers) or any(isinstance(answer, Silence) for answer in answers.values()):
         return frozenset()
     return frozenset(answer.uuid for answer in answers.values() if isinstance(answer, Hello)) | {me.uuid}
 
 
 def to_ask(me: Myself, answers: Mapping[str, Answer]) -> tuple[str, ...]:
-    """The addresses of the next round: this node's list, then those in the lists of the nodes that answered.
+    """Return the addresses to query next: this node's join list, then the lists of the nodes that responded.
 
-    An address that no list names any more is dropped, so a mistake mended on another node is not waited for.
+    An address that is no longer in any list is dropped, so correcting another node's list ends the wait for it.
     """
     addresses = dict.fromkeys(me.join)
     for answer in answers.values():
@@ -148,7 +147,7 @@ def to_ask(me: Myself, answers: Mapping[str, Answer]) -> tuple[str, ...]:
 
 
 def _unasked(me: Myself, answers: Mapping[str, Answer]) -> tuple[str, ...]:
-    """Addresses in any known list that nobody has asked; an own address counts as asked once it has answered."""
+    """Return the addresses in any known join list that have not been queried yet."""
     lists: list[Sequence[str]] = [me.join]
     lists += [answer.join for answer in answers.values() if isinstance(answer, Hello)]
     known = set(answers) | {answer.address for answer in answers.values() if isinstance(answer, Hello)} | {me.address}

@@ -5,11 +5,11 @@ from __future__ import annotations
 import msgspec
 
 PROTOCOL = 1
-"""Version of the node-to-node API; a node refuses to join through a member that speaks another one."""
+"""The version of the node-to-node API. A node cannot join through a member that uses a different version."""
 
 
 class Member(msgspec.Struct, frozen=True):
-    """One registered node as others address it."""
+    """The identity and addresses of a registered node."""
 
     id: int
     uuid: str
@@ -18,7 +18,7 @@ class Member(msgspec.Struct, frozen=True):
 
 
 class HelloAnswer(msgspec.Struct, frozen=True):
-    """Answer of ``GET /cluster/hello``; ``removed`` tells the asking node that it was dropped, and why."""
+    """The response to ``GET /cluster/hello``; ``removed`` is set if the requesting node has been removed."""
 
     protocol: int
     uuid: str
@@ -36,18 +36,18 @@ class HelloAnswer(msgspec.Struct, frozen=True):
     meta_nodes: tuple[Member, ...]
     removed: str = ""
     feature_level: int = 0
-    """``FEATURE_LEVEL`` of its version; the first release does not send it."""
+    """The ``FEATURE_LEVEL`` that the node supports. The first release does not send it."""
     recovered_ns: int = 0
-    """As in its metadata (``MetaState.recovered_ns``)."""
+    """The time of the last metadata recovery known to the node (``MetaState.recovered_ns``)."""
     voters: tuple[str, ...] = ()
-    """Raft addresses of the voters; empty on a node that has no vote."""
+    """The Raft addresses of the voters; empty if the responding node is not a voter."""
 
 
 class JoinRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """Body of ``POST /cluster/prepare`` and ``POST /join``.
+    """The body of ``POST /cluster/prepare`` and ``POST /join``.
 
-    ``meta_http_addr`` is empty for a node without the meta role, ``data_http_addr`` for one without the data role.
-    ``former_addr``: the address to which the vote of a member belongs that has another one now.
+    ``meta_http_addr`` is empty for a node without the meta role, and ``data_http_addr`` for a node without the data
+    role. ``former_addr`` is the previous address of a member that has moved and still votes under that address.
     """
 
     protocol: int
@@ -60,7 +60,7 @@ class JoinRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_
 
 
 class PrepareAnswer(msgspec.Struct, frozen=True):
-    """The cluster a node may join, its present voters (Raft addresses), and ``Identity.recovered_ns`` of these."""
+    """The cluster that a node may join: its ID, its voters' Raft addresses and its last recovery time."""
 
     cluster_id: str
     voters: tuple[str, ...]
@@ -68,7 +68,7 @@ class PrepareAnswer(msgspec.Struct, frozen=True):
 
 
 class JoinAnswer(msgspec.Struct, frozen=True):
-    """The ids a node was given; None for a role it does not have. ``votes``: whether it has a vote now."""
+    """The IDs assigned to a node (None for a role that it lacks), and whether it is now a voter."""
 
     cluster_id: str
     meta_id: int | None
@@ -77,7 +77,7 @@ class JoinAnswer(msgspec.Struct, frozen=True):
 
 
 class AddressChange(msgspec.Struct, frozen=True):
-    """Body of ``POST /cluster/moved``: a member answers at ``address``, and no longer at the former ones."""
+    """The body of ``POST /cluster/moved``, which announces that a member has moved to ``address``."""
 
     uuid: str
     former: tuple[str, ...]
@@ -85,16 +85,19 @@ class AddressChange(msgspec.Struct, frozen=True):
 
 
 class AddressChangeAnswer(msgspec.Struct, frozen=True):
-    """``known``: the metadata of the answering node have the address. ``applied_index``: how new they are."""
+    """The response to an address change.
+
+    ``known`` is True if the responder's metadata, as of ``applied_index``, has the new address.
+    """
 
     known: bool
     applied_index: int
 
 
 class VoteOffer(msgspec.Struct, frozen=True):
-    """Body of ``POST /cluster/vote``: the voters (Raft addresses) who are about to give the node a vote.
+    """The body of ``POST /cluster/vote``, which tells a node that it is about to become a voter.
 
-    ``recovered_ns``: as in PrepareAnswer.
+    ``voters`` holds the current voters' Raft addresses, and ``recovered_ns`` the time of their last metadata recovery.
     """
 
     voters: tuple[str, ...]
@@ -102,10 +105,10 @@ class VoteOffer(msgspec.Struct, frozen=True):
 
 
 class LeaveRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """Body of ``POST /leave``: drop registration ``id``; ``role`` is ``meta``, ``data`` or empty for either.
+    """The body of ``POST /leave``, which drops registration ``id``; ``role`` is ``meta``, ``data`` or empty.
 
-    ``may_return``: the node may register in this role again, because only its configuration has changed. Nodes of
-    feature level 0 do not know it.
+    An empty role matches either. ``may_return`` lets the node register in this role again, because only its
+    configuration has changed. Nodes at feature level 0 do not support that field.
     """
 
     id: int
@@ -115,20 +118,20 @@ class LeaveRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit
 
 
 class LeaveAnswer(msgspec.Struct, frozen=True):
-    """Answer of ``POST /leave``: metadata from this index on do not hold the registration."""
+    """The response to ``POST /leave``; ``index`` is a metadata index at which the registration is gone."""
 
     index: int
 
 
 class QueryActivity(msgspec.Struct, frozen=True):
-    """A running query. ``killed``: it was told to end and has not done so yet."""
+    """A running query. ``killed`` is True if the query has been cancelled but has not stopped yet."""
 
     qid: int
     text: str
     database: str
     user: str
     address: str
-    """The client's; empty for a query that the node runs by itself."""
+    """The client's address; empty for a query that the node runs internally."""
     duration_s: float
     killed: bool
     databases: tuple[str, ...] | None = None
@@ -137,7 +140,7 @@ class QueryActivity(msgspec.Struct, frozen=True):
 
 
 class SlowQuery(msgspec.Struct, frozen=True):
-    """A query that has ended; ``user`` and ``address`` are as in QueryActivity."""
+    """A finished query in the slow query list, with the user and client address that issued it."""
 
     text: str
     database: str
@@ -146,11 +149,11 @@ class SlowQuery(msgspec.Struct, frozen=True):
     started_ns: int
     duration_s: float
     ended: str
-    """``done``, ``killed``, ``timed out``, or ``broken off`` where the client did not get the whole answer."""
+    """``done``, ``killed``, ``timed out``, or ``broken off`` if the client did not receive the whole response."""
 
 
 class WriteRate(msgspec.Struct, frozen=True):
-    """Points per second of a measurement, or of a sender (then ``database`` is empty)."""
+    """The write rate, in points per second, of a measurement or (if ``database`` is empty) of a client."""
 
     database: str
     name: str
@@ -158,7 +161,7 @@ class WriteRate(msgspec.Struct, frozen=True):
 
 
 class NodeActivity(msgspec.Struct, frozen=True):
-    """What a node does now. Rates are per second, over the last ten seconds."""
+    """A node's current activity. Rates are per second, averaged over the last ten seconds."""
 
     uptime_s: float
     points: float
@@ -166,24 +169,24 @@ class NodeActivity(msgspec.Struct, frozen=True):
     writes: float
     queries: float
     processor: float
-    """Cores that the process keeps busy: 1.5 is one and a half."""
+    """The CPU usage of the process, in cores."""
     processors: int
     memory_bytes: int
     memory_total_bytes: int
     disk_free_bytes: int
-    """Of the file system of the node that has the smallest part of its space free."""
+    """The free space on the node's file system with the lowest percentage of free space."""
     disk_total_bytes: int
     running: int
-    """Running queries; ``oldest_queries`` has the first hundred."""
+    """The number of running queries; ``oldest_queries`` lists the oldest hundred."""
     oldest_queries: tuple[QueryActivity, ...]
     measurements: tuple[WriteRate, ...]
     senders: tuple[WriteRate, ...]
     slow_queries: tuple[SlowQuery, ...] = ()
-    """The slowest that ended within the last hour, the slowest first."""
+    """The slowest queries that finished within the last hour, slowest first."""
 
 
 class StatusAnswer(msgspec.Struct, frozen=True):
-    """Answer of ``GET /cluster/state``: the parts of ``/cluster/status`` that only the node itself knows."""
+    """The response to ``GET /cluster/state``: the parts of ``/cluster/status`` that are local to one node."""
 
     uuid: str
     version: str
@@ -193,36 +196,42 @@ class StatusAnswer(msgspec.Struct, frozen=True):
     leader: str
     problems: tuple[str, ...]
     kept_bytes: int = 0
-    """Size of the hints it keeps."""
+    """The total size of the hints queued on the node."""
     copied_bytes: int = 0
-    """Received bytes of the shard copies that are under way to it."""
+    """The bytes received so far by incoming shard transfers."""
     silent: tuple[str, ...] = ()
-    """Addresses of the nodes that are down for it."""
+    """The addresses of the peers that the node considers down."""
     notices: tuple[str, ...] = ()
-    """Notices for administrators about which no check fails."""
+    """Informational messages for administrators that do not fail any health check."""
     activity: NodeActivity | None = None
-    """With ``?activity=1``; the first release does not send it."""
+    """The node's activity, if requested with ``?activity=1``. The first release does not send it."""
     kept_for: dict[int, int] = {}
-    """Size of the hints that it keeps, by the data node they are for."""
+    """The size of the queued hints, keyed by target data node ID."""
     encrypts: bool | None = None
-    """Whether it encrypts connections to other nodes; the first release, which does not know how, sends nothing."""
+    """Whether the node encrypts connections to other nodes; None from the first release, which cannot."""
     voters: tuple[str, ...] = ()
-    """As in HelloAnswer."""
+    """The Raft addresses of the voters; empty if the responding node is not a voter."""
 
 
 class ProbeAnswer(msgspec.Struct, frozen=True):
-    """Answer of ``GET /cluster/pulse``: who answers, the time of its clock, and whether its storage is open.
+    """The response to ``GET /cluster/pulse``: the responder's identity, clock and state.
 
-    ``settled``: its replicas were equal to those of all other owners when they were last compared. ``clear_index``:
-    index of the metadata by which it held no stale replica (``StaleReplicas.clear_index``). ``kept_for_s``: the
-    greatest age at which it delivers a hint. ``version``: the newest version of a write or delete that it has given or
-    seen. ``started_ns``: start of its process, by its clock. ``feature_level``: as in HelloAnswer. ``disk_number``: of
-    its directories (``DiskMarks.number``); ``remembered``: the number that it remembers of the probing node.
-    ``left_out``: the probing node counts as down for it. ``owes``: it took writes that the probing node may miss; None
-    where it keeps no hints, so that it cannot tell. ``cluster_file``: digest of the file that it was started with.
-    ``recovered_ns``: as in its metadata.
-    ``full``: its disks have no room for points. ``known_at``: where it knows the probing node.
-    ``restricts_series``: whether it can reject new series now; None from a version that has no series check.
+    - ``serves``: whether its storage is open.
+    - ``settled``: whether its replicas matched those on all other owners at the last comparison.
+    - ``clear_index``: the metadata index at which it held no stale replica (``StaleReplicas.clear_index``).
+    - ``kept_for_s``: the maximum age of a hint that it still delivers.
+    - ``version``: the newest write or delete version that it has issued or seen.
+    - ``started_ns``: the start time of its process, by its own clock.
+    - ``feature_level``: the feature level that it supports.
+    - ``disk_number``: the generation number of its directories (``DiskMarks.number``).
+    - ``remembered``: the generation number that it remembers for the probing node.
+    - ``left_out``: whether it considers the probing node down.
+    - ``owes``: whether it accepted writes that the probing node may be missing; None if it stores no hints.
+    - ``cluster_file``: the digest of its cluster file.
+    - ``recovered_ns``: the time of the last recovery in its metadata.
+    - ``full``: whether its disks are too full to accept points.
+    - ``known_at``: the address that it has for the probing node.
+    - ``restricts_series``: whether it can currently reject new series; None from versions without a series check.
     """
 
     uuid: str
@@ -244,13 +253,13 @@ class ProbeAnswer(msgspec.Struct, frozen=True):
     known_at: str = ""
     restricts_series: bool | None = None
     expects_leader: bool = True
-    """Whether it votes, and has a leader or expects one within seconds. Earlier versions do not send this."""
+    """Whether the node is a voter that has a leader or expects one shortly. Earlier versions do not send this."""
     protections: dict[str, bool] = {}
-    """As returned by ``own_protections``."""
+    """The node's encryption settings, as returned by ``own_protections``."""
     accepts_batch_lists: bool = False
-    """Whether it accepts the batches of several shards and writes in one request. Earlier versions do not."""
+    """Whether the node accepts batches for several shards and writes in one request. Earlier versions do not."""
 
 
 def encode(message: msgspec.Struct) -> bytes:
-    """JSON bytes of a message."""
+    """Encode a message as JSON."""
     return msgspec.json.encode(message)

@@ -1,6 +1,6 @@
-"""Registers this node as one that may vote, or as none, when ``[meta] enabled`` has changed since its last start.
+"""Adds or removes this node's meta role when ``[meta] enabled`` has changed since the last startup.
 
-So it does with all roles where recovered metadata do not know this node any more.
+The module also registers all roles again if the node is missing from recovered metadata.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _REFUSED_S = 30.0
 
 
 def was_dropped(state: MetaState, uuid: str) -> bool:
-    """Whether an administrator has ended the meta role of a node, which does not come back by a setting."""
+    """Return True if an administrator dropped the node's meta role, in which case no setting restores it."""
     return any(
         stone.uuid == uuid and stone.role is Role.META and stone.reason != ROLE_SWITCHED_OFF
         for stone in state.tombstones
@@ -37,13 +37,16 @@ def was_dropped(state: MetaState, uuid: str) -> bool:
 
 
 def is_forgotten(state: MetaState, uuid: str) -> bool:
-    """Whether recovered metadata do not know a member, because it joined just before most voters were lost."""
+    """Return True if a member is missing from recovered metadata because it joined just before the loss."""
     known = {one.uuid for one in state.nodes} | {stone.uuid for stone in state.tombstones}
     return bool(state.recoveries) and uuid not in known
 
 
 async def follow_setting(node: LocalNode, membership: Admission) -> None:
-    """Have the cluster take each difference, until cancelled; a node that votes goes on to do so until then."""
+    """Keep this node's registration in sync with ``[meta] enabled``; runs until cancelled.
+
+    A voter continues to vote until the cluster has applied the change.
+    """
     while True:
         assert node.identity is not None
         wanted, state = node.config.meta.enabled, node.metadata.state
@@ -56,7 +59,7 @@ async def follow_setting(node: LocalNode, membership: Admission) -> None:
             log.warning("the meta role of this node was dropped, so [meta] enabled has no effect")
             return
         pause_s = _LOOK_S
-        # Before that, nodes of an earlier version take every meta node for a voter.
+        # Below level 2, nodes of an earlier version assume that every meta node is a voter.
         if state.feature_level >= 2:
             try:
                 await (_register(node) if wanted else _leave(node, membership))
@@ -69,7 +72,7 @@ async def follow_setting(node: LocalNode, membership: Admission) -> None:
 
 
 async def _join_again(node: LocalNode) -> None:
-    """Register a member that the metadata have forgotten; it gets new numbers."""
+    """Register a member that is missing from recovered metadata; it receives new IDs."""
     try:
         if node.config.data.enabled:
             await take_data_role(node)
@@ -80,7 +83,7 @@ async def _join_again(node: LocalNode) -> None:
 
 
 async def _register(node: LocalNode) -> None:
-    """Become a meta node without a vote; the leader gives it one when there are too few."""
+    """Register as a non-voting meta node; the leader promotes it if there are too few voters."""
     result = await node.metadata.propose(CreateMetaNode(node.uuid, node.addresses.meta_http, node.addresses.tcp))
     assert isinstance(result.value, NodeRegistered)
     await node.update_identity(meta_id=result.value.id, follows=node.metadata.raft is None)
@@ -88,7 +91,7 @@ async def _register(node: LocalNode) -> None:
 
 
 async def _leave(node: LocalNode, membership: Admission) -> None:
-    """Have the leader take registration and vote; ``RemovalWatch`` then ends Raft on this node."""
+    """Ask the leader to remove this node's meta role; ``RemovalWatch`` then stops Raft locally."""
     assert node.identity is not None
     assert node.identity.meta_id is not None
     request = LeaveRequest(node.identity.meta_id, "meta", may_return=True)

@@ -1,7 +1,8 @@
-"""The state of a peer by its answers to probes: up or down, and how far its clock is off. Pure.
+"""Derives a peer's liveness and clock skew from its responses to probes. Pure.
 
-A peer is down when it has not answered for a while, or refuses connections; it is up as soon as it answers. A peer that
-sends requests itself meanwhile is merely busy and has longer. Time in which this process was paused does not count.
+A peer is down if it has not responded for a while or refuses connections, and up as soon as it responds. A peer that
+still sends its own requests is treated as busy and gets a longer timeout. Time during which the local process was
+paused is not counted.
 """
 
 from __future__ import annotations
@@ -15,27 +16,27 @@ if TYPE_CHECKING:
 
 PROBE_PERIOD_S = 0.5
 SILENT_S = 1.4
-"""A peer that has not answered for so long is down."""
+"""A peer that has not responded for this long is considered down."""
 HEARD_S = 1.0
-"""A peer whose last request is no older is running: every node probes the others twice a second."""
+"""A peer whose last request is at most this old is running, because every node probes twice a second."""
 WEDGED_S = 5.0
-"""A peer that sends requests but has not answered for so long serves nobody: it is down, too."""
+"""A peer that sends requests but has not responded for this long is stuck and is also considered down."""
 REFUSALS = 2
-"""A peer that refuses so many connections in a row is down at once: nothing listens there."""
+"""A peer that refuses this many consecutive connections is immediately considered down."""
 PAUSED_S = SILENT_S - PROBE_PERIOD_S
-"""A process that was paused for so long may have been down for its peers, which wrote without it."""
+"""After a pause of this length, peers may have considered this node down and written without it."""
 LAG_S = 0.3
-"""A tick that is later than this means that the process was paused, or hardly ran."""
+"""A tick delayed by more than this indicates that the process was paused or starved of CPU."""
 UNTOLD_S = -1.0
-"""Instead of the greatest age of hints: the node has not reported it."""
+"""The sentinel for a maximum hint age that the node has not reported yet."""
 UNKNOWN = -1
-"""Instead of the metadata index by which a node held no stale copies: it holds some, or has not said."""
+"""The sentinel for ``clear_index`` if the node holds stale replicas or has not reported yet."""
 CLOCK_WARN_S = 1.0
-"""Clocks that differ by more are reported: retention, shard groups and the order of writes follow them."""
+"""Clock skew above this is reported, because retention, shard groups and write order depend on the clocks."""
 
 
 class PeerState(msgspec.Struct):
-    """One peer. ``since_s`` is when it became up or down."""
+    """The liveness state of one peer. ``since_s`` is the time of its last transition between up and down."""
 
     seen_s: float
     since_s: float
@@ -44,15 +45,15 @@ class PeerState(msgspec.Struct):
     refused: int = 0
     reason: str = ""
     clock_ahead_s: float = 0.0
-    """How far its clock is ahead of this node's beyond what the time of the request can explain; negative: behind."""
+    """The seconds by which the peer's clock is ahead (negative: behind), beyond what the round trip can explain."""
 
     @classmethod
     def begin(cls, now_s: float) -> PeerState:
-        """A peer that is probed from now on, and counts as up until it does not answer."""
+        """Return the initial state of a peer, which counts as up until it is found to be unreachable."""
         return cls(seen_s=now_s, since_s=now_s)
 
     def answered(self, now_s: float, clock_ahead_s: float | None = None) -> bool:
-        """Note an answer; True when the peer was down. ``clock_ahead_s`` is None where its clock is not known."""
+        """Record a response and return True if the peer was down. ``clock_ahead_s`` is None if unknown."""
         self.seen_s = now_s
         self.refused = 0
         self.reason = ""
@@ -64,25 +65,25 @@ class PeerState(msgspec.Struct):
         return was_down
 
     def heard(self, now_s: float) -> None:
-        """Note that the peer has sent something other than an answer."""
+        """Record traffic from the peer that is not a probe response."""
         self.heard_s = max(self.heard_s, now_s)
 
     def is_heard(self, now_s: float) -> bool:
-        """Whether the peer has sent something lately, so that its answer is worth waiting for."""
+        """Return True if the peer has sent traffic recently, so that its response is worth waiting for."""
         return now_s - self.heard_s < HEARD_S
 
     def failed(self, reason: str, *, refused: bool) -> None:
-        """Note a failed probe; ``refused``: nothing listens at the address."""
+        """Record a failed probe; ``refused`` is True if the connection was refused."""
         self.reason = reason
         self.refused = self.refused + 1 if refused else 0
 
     def paused(self, gap_s: float, now_s: float) -> None:
-        """Note that this process was paused, so that the silence of peers meanwhile means nothing."""
+        """Discount a pause of the local process, during which no responses could be received."""
         self.seen_s = max(self.seen_s, min(self.seen_s + gap_s, now_s))
         self.heard_s = max(self.heard_s, min(self.heard_s + gap_s, now_s))
 
     def tick(self, now_s: float) -> bool:
-        """Judge by the time; True when the peer is down from now on."""
+        """Check the timeouts and return True if the peer has just gone down."""
         longest_s = WEDGED_S if self.is_heard(now_s) else SILENT_S
         if self.is_down or (now_s - self.seen_s < longest_s and self.refused < REFUSALS):
             return False
@@ -93,11 +94,10 @@ class PeerState(msgspec.Struct):
 
 
 class Ticks(msgspec.Struct):
-    """The ticks of this process: whether it was paused between them.
+    """Detects pauses of the local process from the gaps between periodic ticks.
 
-    ``now_s`` is the clock of peer states, which may stand still while the machine is suspended; ``elapsed_s``
-    continues. The silence of peers is measured by the first, because this process could not hear them. What it missed
-    is measured by the second, because they went on without it.
+    ``now_s`` may stop while the host is suspended, whereas ``elapsed_s`` keeps running. Peer timeouts use ``now_s``,
+    because a suspended process cannot receive responses. Pauses use ``elapsed_s``, because peers kept running.
     """
 
     period_s: float
@@ -105,22 +105,23 @@ class Ticks(msgspec.Struct):
     elapsed_s: float = float("inf")
 
     def late_s(self, now_s: float) -> float:
-        """By how much more than a period the last tick is ago."""
+        """Return the seconds by which the current tick is overdue."""
         return now_s - self.ticked_s - self.period_s
 
     def was_paused(self, elapsed_s: float) -> bool:
-        """Whether the process was paused for so long that it may have been down for its peers; False before a tick."""
+        """Return True if the process was paused long enough for peers to consider it down."""
         return elapsed_s - self.elapsed_s > PAUSED_S
 
     def tick(self, now_s: float, elapsed_s: float) -> None:
-        """Note that the process runs."""
+        """Record a tick at the given clock readings."""
         self.ticked_s, self.elapsed_s = now_s, elapsed_s
 
 
 def clock_ahead_s(sent_ns: int, received_ns: int, peer_ns: int) -> float:
-    """How far the clock of a peer is ahead (positive) or behind, by an answer that was made between two own times.
+    """Return the seconds by which a peer's clock is ahead (positive) or behind (negative).
 
-    The time under way is not known to belong to one direction, so that only what lies outside of it counts.
+    The split of the round trip between the two directions is unknown, so only the offset outside the interval from
+    ``sent_ns`` to ``received_ns`` is counted.
     """
     if peer_ns > received_ns:
         return (peer_ns - received_ns) / 1e9
@@ -128,9 +129,9 @@ def clock_ahead_s(sent_ns: int, received_ns: int, peer_ns: int) -> float:
 
 
 def clock_problems(ahead_s: Mapping[str, float]) -> list[str]:
-    """Sentences about clocks, given how far those of other nodes are ahead.
+    """Return clock skew warnings, given how far each peer's clock is ahead of this node's clock.
 
-    Where most of the others are off the same way it is this node's clock that is wrong.
+    If most peers are off in the same direction, the warning blames this node's clock.
     """
     off = {name: value for name, value in ahead_s.items() if abs(value) > CLOCK_WARN_S}
     for sign, words in ((1, "behind"), (-1, "ahead of")):

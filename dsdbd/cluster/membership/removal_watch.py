@@ -25,7 +25,7 @@ _LEADERLESS_S = 2.0
 
 
 class RemovalWatch:
-    """Notices a removal at once, and after a start one that happened while the node was down."""
+    """Detects that this node was removed from the cluster, even if that happened while it was down."""
 
     def __init__(self, node: LocalNode, detector: FailureDetector, own_vote: OwnVote) -> None:
         self._node = node
@@ -34,7 +34,7 @@ class RemovalWatch:
         self._leaderless_since_s: float | None = None
 
     async def run(self) -> None:
-        """Check every second; runs until cancelled."""
+        """Check for a removal every second until cancelled."""
         while True:
             await asyncio.sleep(until_beat_s(_CHECK_EVERY_S))
             if not self._node.is_member:
@@ -45,7 +45,7 @@ class RemovalWatch:
             await self._ask_members()
 
     async def _judge(self, state: MetaState) -> bool:
-        """Act on a removal that the metadata show; False when the daemon is ending."""
+        """Act on any removal recorded in the metadata; return False if the daemon is stopping."""
         node = self._node
         assert node.identity is not None
         if state.cluster_id != node.cluster_id:
@@ -61,14 +61,14 @@ class RemovalWatch:
         return True
 
     async def _lose_shards(self) -> None:
-        """Continue as a meta node: other owners have the points, or FORCE accepted their loss; the files stay."""
+        """Drop the data role and continue as a meta node. The data files remain on disk."""
         node = self._node
         assert node.identity is not None
         log.warning("data role removed, continuing as a meta node", data_id=node.identity.data_id)
         await node.update_identity(data_id=None)
 
     async def _ask_members(self) -> None:
-        """Ask other members while there is no leader: Raft never tells a node that was down of its removal."""
+        """Query other members while there is no leader, because Raft never notifies a node that was down."""
         node = self._node
         now_s, raft = asyncio.get_running_loop().time(), node.metadata.raft
         cut_off = not node.metadata.leader() or (raft is not None and raft.status().removed)
@@ -85,7 +85,7 @@ class RemovalWatch:
                 return
 
     async def _ask(self, address: str) -> bool:
-        """Ask one member; returns whether no other needs to be asked."""
+        """Ask one member whether this node was removed; return True if the response is conclusive."""
         node = self._node
         assert node.identity is not None
         try:

@@ -1,4 +1,4 @@
-"""Changes the voters, while this node leads: gives votes to nodes that have caught up, and takes them."""
+"""Changes the Raft configuration on the leader: promotes learners that have caught up and removes voters."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ if TYPE_CHECKING:
     from dsdbd.meta.raft import RaftNode
 
 _LEARNER_LAG = 16
-"""Entries a joining node may miss when it gets its vote; one exchange of messages brings them."""
+"""The maximum number of entries by which a learner may lag when promoted; one round trip delivers them."""
 CATCH_UP_S = 25.0
 _CHANGE_TIMEOUT_S = 10.0
 
 
 class Voters:
-    """One change at a time; to be used on the event loop."""
+    """Applies voter changes one at a time. Use it on the event loop."""
 
     def __init__(self, node: LocalNode) -> None:
         self._node = node
@@ -27,16 +27,16 @@ class Voters:
 
     @property
     def are_changing(self) -> bool:
-        """Whether a change is under way."""
+        """Whether a voter change is in progress."""
         return self._changing.locked()
 
     def led(self) -> RaftNode | None:
-        """The Raft node of this node while it leads, else None."""
+        """Return the local Raft node if it is the leader, otherwise None."""
         raft = self._node.metadata.raft
         return raft if raft is not None and raft.status().role == "leader" else None
 
     def vote_of(self, raft: RaftNode, address: str) -> str:
-        """The address to which the vote of a node belongs: a former one where the node has just got another."""
+        """Return the address under which a node votes, which is its previous address if it has just moved."""
         votes = (one for one in raft.status().voters if self._node.peers.current(one) == address)
         return next(votes, address)
 
@@ -53,7 +53,7 @@ class Voters:
         deadline_s = asyncio.get_running_loop().time() + CATCH_UP_S
         while True:
             if (moved := self._node.peers.current(address)) != address:
-                # The node will leave this address, and nobody would use or remove the vote.
+                # The node is leaving this address, so the voter would never be used or removed.
                 raise Unavailable(f"{address} cannot get a vote: its node has moved to {moved}")
             raft = self.led()
             if raft is None:

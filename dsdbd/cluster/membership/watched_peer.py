@@ -1,4 +1,4 @@
-"""What the failure detector knows of one peer: its state, its clock, its link, and what it reported last."""
+"""The failure detector's record of one peer: its liveness, clock, link quality and last reported state."""
 
 from __future__ import annotations
 
@@ -15,52 +15,52 @@ if TYPE_CHECKING:
 
 
 class WatchedPeer(msgspec.Struct):
-    """One peer; used on the event loop."""
+    """The state of one probed peer. Use it on the event loop."""
 
     uuid: str
     address: str
     state: PeerState
     data_id: int | None
     number: int
-    """Its number in the versions of writes."""
+    """The node ID that the peer embeds in write versions."""
     serves: bool
     settled: bool
     task: asyncio.Task[None]
     clear_index: int
     probe_now: asyncio.Event
-    """Set when there is a reason to probe at once."""
+    """Set to trigger an immediate probe."""
     link: LinkQuality
     kept_for_s: float = UNTOLD_S
     clock_read_s: float = float("-inf")
     clock_begin_ns: int = 0
-    """What its clock showed when ``elapsed_s`` was 0, so that a jump of this node's clock does not move it."""
+    """The peer's clock reading at ``elapsed_s`` 0, which is unaffected by jumps of the local clock."""
     limit: asyncio.Timeout | None = None
-    """Time-out of the probe that is under way."""
+    """The timeout of the probe in progress."""
     downs: int = 0
     started_ns: int = 0
-    """When the process that answered last was started."""
+    """The start time of the peer process that last responded."""
     feature_level: int = 0
     excludes_us: bool = False
-    """Whether it counts this node as down, as far as is known."""
+    """Whether the peer is believed to consider this node down."""
     owes_writes: bool | None = False
-    """Whether it has writes that this node may miss; None where it cannot tell."""
+    """Whether the peer holds writes that this node may be missing; None if the peer cannot tell."""
     recovered_ns: int = 0
-    """The last recovery of the metadata that it knows."""
+    """The time of the last metadata recovery known to the peer."""
     is_full: bool = False
     restricts_series: bool | None = None
     accepts_batch_lists: bool = False
     expects_leader: bool = True
     protections: dict[str, bool] = {}
     cluster_file: str = ""
-    """Digest of the file for all machines that it was started with; empty without one."""
+    """The digest of the peer's cluster file, or "" if it has none."""
 
     @property
     def may_restrict_series(self) -> bool:
-        """Whether it can reject new series. This is assumed until it responds to the first probe."""
+        """Whether the peer can reject new series. This is assumed until it responds to the first probe."""
         return bool(self.restricts_series) or not (self.started_ns or self.state.is_down)
 
     def figures(self, now_s: float) -> dict[str, float]:
-        """What is known of the node and its link: names as in ``dsdb_peer`` of the metrics."""
+        """Return the ``dsdb_peer`` metrics for this peer and its link."""
         return {
             "up": float(not self.state.is_down),
             "downs": float(self.downs),

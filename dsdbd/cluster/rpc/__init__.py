@@ -1,8 +1,8 @@
 """Signed HTTP requests to other nodes.
 
-Requests travel in lanes (``channel``): probes, control, writes, reads and bulk copies have their own connections, queue
-and circuit breaker, so that no kind of traffic delays another. They are signed with the cluster secret and not
-encrypted: nodes then need no certificates. ``connection`` is a small HTTP client of its own, which takes less than half
-the processor time of a general one; only answers that are read piece by piece come through aiohttp. ``link_quality``
-tells a bad network from a busy peer by the kernel's packet counts.
+Requests are separated into lanes (``channel``). Probes, control requests, writes, reads and bulk transfers each have
+their own connections, queue and circuit breaker, so that one kind of traffic cannot delay another. Requests are signed
+with the cluster secret; ``dsdbd.system.tls`` provides encryption. ``connection`` is a minimal HTTP client that uses
+less than half the CPU time of a general-purpose client; only streamed responses use aiohttp. ``link_quality`` uses the
+kernel's packet counters to distinguish a bad network from a busy peer.
 """

@@ -1,4 +1,4 @@
-"""Reads an HTTP answer of another node from the pieces in which it arrives. Pure."""
+"""An incremental parser for HTTP responses from other nodes. Pure."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ _WITHOUT_BODY = (204, 304)
 
 
 class BrokenAnswer(Exception):
-    """The bytes are no answer of a node."""
+    """The received bytes are not a valid HTTP response."""
 
 
 class TooLongAnswer(Exception):
-    """The body is longer than allowed."""
+    """The response body exceeds the size limit."""
 
 
 class Answer(NamedTuple):
-    """Status, content type and body of an answer; ``keeps_open``: whether another request may follow."""
+    """An HTTP response; ``keeps_open`` is True if the connection can be reused."""
 
     status: int
     content_type: str
@@ -32,26 +32,26 @@ class Answer(NamedTuple):
 NO_CONTENT = b"HTTP/1.1 204 No Content\r\n\r\n"
 _NO_CONTENT_ANSWER = Answer(204, "", b"", keeps_open=True)
 _USUAL_HEAD = re.compile(rb"HTTP/1\.1 200 OK\r\nContent-Type: ([a-z/]+)\r\nContent-Length: ([0-9]{1,12})\r\n\r\n")
-"""Nodes respond to most requests with ``NO_CONTENT``, or with this head."""
+"""Nodes respond to most requests with ``NO_CONTENT`` or with headers that match this pattern."""
 
 
 class AnswerReader:
-    """Reads one answer; ``feed`` gives it when it is complete."""
+    """Parses one HTTP response incrementally; ``feed`` returns it once it is complete."""
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
         self._rest = b""
-        """Bytes that only make sense with those to come: a part of the head, or of a line in front of a chunk."""
+        """Buffered bytes of incomplete headers or of an incomplete chunk size line."""
         self._head: tuple[int, str, bool] | None = None
         self._is_chunked = False
         self._missing_bytes = 0
-        """Of the body, or of the present chunk."""
+        """The bytes still expected for the body or the current chunk."""
         self._follows_chunk = False
         self._parts: list[bytes] = []
         self._size_bytes = 0
 
     def feed(self, data: bytes) -> Answer | None:
-        """Take the next bytes; None while more must come. Raises BrokenAnswer, TooLongAnswer."""
+        """Parse ``data`` and return the response, or None if incomplete. Raises BrokenAnswer, TooLongAnswer."""
         if self._head is None:
             data = self._rest + data
             if data == NO_CONTENT:
@@ -92,7 +92,7 @@ class AnswerReader:
         return status, content_type, headers.get("connection", "").lower() != "close"
 
     def _read_plain(self, data: bytes) -> bool:
-        """Take bytes of a body whose length is known; whether it is complete."""
+        """Consume bytes of a fixed-length body, and return True if the body is complete."""
         if len(data) > self._missing_bytes:
             raise BrokenAnswer("the answer is longer than it says")
         if data:
@@ -101,7 +101,7 @@ class AnswerReader:
         return not self._missing_bytes
 
     def _read_chunks(self, data: bytes) -> bool:
-        """Take bytes of a body that comes in chunks, each behind a line with its size; whether the last one came."""
+        """Consume bytes of a chunked body, and return True once the last chunk has arrived."""
         data, self._rest = self._rest + data, b""
         at = 0
         while True:

@@ -1,6 +1,6 @@
-"""The channel to one peer for one kind of traffic: its own connections, a bounded queue and a circuit breaker.
+"""A channel to one peer for one kind of traffic, with its own connections, queue and circuit breaker.
 
-Kinds of traffic do not share connections, so that neither bulk copies nor a slow disk of a peer delay other requests.
+Lanes do not share connections, so that bulk transfers or a peer's slow disk cannot delay other requests.
 """
 
 from __future__ import annotations
@@ -33,19 +33,19 @@ class Lane(enum.Enum):
     PULSE = "pulse"
     """Probes of the failure detector."""
     CONTROL = "control"
-    """Membership, metadata, status: rare, and sent whatever the state of the peer."""
+    """Membership, metadata and status requests, which are rare and are sent even if the peer is down."""
     WRITE = "write"
-    """Batches of points; nothing else, so that the other side answers without its general HTTP server."""
+    """Batches of points only, so that the receiver can bypass its general-purpose HTTP server."""
     DELETE = "delete"
     READ = "read"
     BULK = "bulk"
-    """Repair and copies."""
+    """Anti-entropy repair and shard transfers."""
 
 
 _WITH_BREAKER = frozenset((Lane.WRITE, Lane.DELETE, Lane.READ, Lane.BULK))
-"""Probes and control requests are rare, and show when a peer is up again."""
+"""The lanes with a circuit breaker. Probes and control requests have none, so they can detect a recovery."""
 _IDLE_S = 60.0
-"""Connections that were idle for longer are not used again: firewalls forget them."""
+"""Connections idle for longer than this are not reused, because firewalls may have dropped them."""
 _PREFIXES = (
     ("/internal/shards/", Lane.WRITE),
     ("/internal/delete", Lane.DELETE),
@@ -58,7 +58,7 @@ _PREFIXES = (
 
 
 def lane_of(path_qs: str) -> Lane:
-    """The lane of a request whose caller names none."""
+    """Return the default lane for a request path."""
     for prefix, lane in _PREFIXES:
         if path_qs.startswith(prefix):
             return lane
@@ -66,10 +66,10 @@ def lane_of(path_qs: str) -> Lane:
 
 
 class PeerUnreachable(ShardUnavailable):
-    """A peer did not accept the connection or broke it.
+    """A connection to a peer could not be established or was lost.
 
-    ``sent`` tells whether it may have acted on the request, ``refused`` whether its machine says that nothing listens,
-    ``closed`` whether it closed or reset the connection.
+    ``sent`` is True if the peer may have processed the request, ``refused`` if the connection was refused, and
+    ``closed`` if the peer closed or reset the connection.
     """
 
     def __init__(self, message: str, *, sent: bool, refused: bool = False, closed: bool = False) -> None:
@@ -80,26 +80,27 @@ class PeerUnreachable(ShardUnavailable):
 
 
 class Channel:
-    """The requests to one peer in one lane; to be used on one event loop."""
+    """Carries the requests to one peer in one lane. Use it on one event loop."""
 
     def __init__(self, address: str, lane: Lane, connections: int, security: LinkSecurity) -> None:
         self.address = address
         self.lane = lane
         self.breaker = CircuitBreaker()
         self.busy = 0
-        """Requests under way or in the queue."""
+        """The number of requests that are in flight or queued."""
         self._security = security
         self._places = asyncio.Semaphore(connections)
         self._waiting = 0
         self._under_way: set[asyncio.Timeout] = set()
         self._connections: set[PeerConnection] = set()
         self._idle: list[PeerConnection] = []
-        """Those of them that carry no request, the last used one last."""
+        """The idle connections, with the most recently used last."""
 
     async def send(self, parts: Sequence[bytes], silence_s: float, *, may_repeat: bool) -> Answer:
-        """Send a request over an idle connection or a new one, within ``request``; raises as ``PeerConnection`` does.
+        """Send a request over an idle or new connection; call this inside a ``request`` context.
 
-        ``may_repeat``: where an idle connection turns out to be closed, send the request again over a new one.
+        If ``may_repeat`` is set and the idle connection turns out to be closed, retry on a new connection. Raises the
+        same errors as ``PeerConnection.request``.
         """
         connection = self._take_idle()
         if connection is not None:
@@ -124,7 +125,7 @@ class Channel:
         return answer
 
     def _take_idle(self) -> PeerConnection | None:
-        """The idle connection that was used last; those that were idle for long are closed."""
+        """Return the most recently used idle connection, closing any that have been idle too long."""
         now_s = asyncio.get_running_loop().time()
         while self._idle and (not self._idle[0].is_open or now_s - self._idle[0].used_s > _IDLE_S):
             old = self._idle.pop(0)
@@ -138,7 +139,7 @@ class Channel:
         return None
 
     def sockets(self) -> list[socket.socket]:
-        """The connections that are open."""
+        """Return the sockets of the open connections."""
         return [one.socket for one in self._connections if one.is_open]
 
     def request(self, timeout_s: float, *, last_resort: bool = False) -> Request:
@@ -208,7 +209,7 @@ class Channel:
         self.close()
 
     def close(self) -> None:
-        """Close the connections; the next request makes a new one."""
+        """Close all connections; the next request opens a new one."""
         connections, self._connections, self._idle = self._connections, set(), []
         for connection in connections:
             connection.close()

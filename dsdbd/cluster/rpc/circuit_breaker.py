@@ -1,7 +1,7 @@
-"""Circuit breaker: stops sending requests to a peer that fails them. Pure; the time is an argument.
+"""A circuit breaker that stops sending requests to a failing peer. Pure; the caller supplies the time.
 
-After several failures in a row the circuit is open for a while, which grows with every further failure: the peer gets
-no load, and no client waits for it. Then one request is let through as a trial.
+After several consecutive failures the circuit opens for a period that grows with each further failure, so the peer gets
+no load and clients do not wait for it. One trial request is then let through.
 """
 
 from __future__ import annotations
@@ -11,53 +11,58 @@ import msgspec
 from dsdbd.cluster.load.backoff import Backoff
 
 FAILURES_TO_OPEN = 3
-"""Failures in a row that open the circuit: one or two also happen to a peer that is merely busy."""
+"""The number of consecutive failures that opens the circuit. A peer that is merely busy can fail once or twice."""
 FIRST_PAUSE_S = 1.0
 LONGEST_PAUSE_S = 2.0
-"""Bounds how long a recovered peer gets no requests, where no probe shows it. One request in so long is no load, and on
-a link that loses packets many others get through."""
+"""The longest time for which a recovered peer gets no requests if no probe detects the recovery.
+
+One trial per interval adds negligible load, and on a lossy link many requests would succeed.
+"""
 _BACKOFF = Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S)
 
 
 class CircuitBreaker(msgspec.Struct):
-    """For one peer and kind of traffic. Closed: all requests pass. Open: none does. Half-open: one does, as a trial."""
+    """The circuit breaker for one peer and lane.
+
+    When closed it passes all requests, when open it passes none, and when half-open it passes one trial request.
+    """
 
     failures: int = 0
     pauses: int = 0
-    """How many pauses in a row have begun; each is longer than the one before."""
+    """The number of consecutive open periods, which determines the backoff."""
     open_until_s: float = float("-inf")
     trial: bool = False
-    """Whether the trial is under way."""
+    """Whether a trial request is in flight."""
     openings: int = 0
-    """How often the circuit was opened."""
+    """The number of times that the circuit has opened."""
 
     @property
     def is_closed(self) -> bool:
-        """Whether all requests pass."""
+        """Whether the circuit is closed, so that all requests pass."""
         return self.failures < FAILURES_TO_OPEN
 
     def allows(self, now_s: float) -> bool:
-        """Whether a request may be sent now; where the circuit is not closed that request is the trial."""
+        """Return True if a request may be sent now; unless the circuit is closed, it becomes the trial."""
         if self.refuses(now_s):
             return False
         self.trial = not self.is_closed
         return True
 
     def refuses(self, now_s: float) -> bool:
-        """Whether a request would be refused now; changes nothing."""
+        """Return True if a request would be rejected now, without changing any state."""
         return not self.is_closed and (self.trial or now_s < self.open_until_s)
 
     def left_s(self, now_s: float) -> float:
-        """Seconds until the next trial; 0 where a request may be sent."""
+        """Return the seconds until the next trial, or 0 if a request may be sent."""
         return 0.0 if self.is_closed else max(0.0, self.open_until_s - now_s)
 
     def succeeded(self) -> None:
-        """The peer has answered."""
+        """Record a response from the peer, which closes the circuit."""
         self.failures, self.pauses, self.trial = 0, 0, False
         self.open_until_s = float("-inf")
 
     def failed(self, now_s: float) -> None:
-        """The peer has not answered. Requests from before the circuit was opened do not prolong the pause."""
+        """Record a failed request. Requests sent before the circuit opened do not extend the open period."""
         was_trial, self.trial = self.trial, False
         self.failures += 1
         if self.failures == FAILURES_TO_OPEN:
@@ -68,10 +73,10 @@ class CircuitBreaker(msgspec.Struct):
         self.open_until_s = now_s + _BACKOFF.pause_s(self.pauses)
 
     def gave_up(self) -> None:
-        """Note a request that counts neither way: its caller cancelled it, or the peer's process has exited."""
+        """Record a request that is neither a success nor a failure: it was cancelled, or the peer has exited."""
         self.trial = False
 
     def healed(self) -> None:
-        """A probe shows that the peer answers: requests pass, and the next failure opens the circuit again."""
+        """Close the circuit after a successful probe; after an outage, one more failure reopens it."""
         self.failures, self.trial = min(self.failures, FAILURES_TO_OPEN - 1), False
         self.pauses, self.open_until_s = 0, float("-inf")

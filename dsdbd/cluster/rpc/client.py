@@ -1,4 +1,4 @@
-"""Calls to other nodes: signed HTTP requests with time-outs, and errors that keep their class on the way back."""
+"""The RPC client: signed HTTP requests with timeouts, whose remote errors are re-raised with their class."""
 
 from __future__ import annotations
 
@@ -32,15 +32,15 @@ if TYPE_CHECKING:
 
 
 class ErrorBody(msgspec.Struct, omit_defaults=True):
-    """Body of every error answer between nodes and of the public API: a sentence and a stable code."""
+    """The body of every error response, between nodes and in the public API: a message and a stable code."""
 
     error: str
     code: str = ""
     node_id: int | None = None
     seen: int = 0
-    """Of VersionBehind."""
+    """The newest version that the peer has seen; set only for VersionBehind."""
     file: str = ""
-    """Of SecretRefused."""
+    """The path of the peer's secret file; set only for SecretRefused."""
 
 
 def _classes(root: type[DSDBError]) -> list[type[DSDBError]]:
@@ -49,11 +49,11 @@ def _classes(root: type[DSDBError]) -> list[type[DSDBError]]:
 
 @functools.cache
 def _by_code() -> dict[str, type[DSDBError]]:
-    """Error classes by code; built at the first answer, when all modules with errors are loaded."""
+    """Return the error classes by code. Built lazily, so that all modules that define errors are loaded."""
     return {
         found.code: found
         for found in _classes(DSDBError)
-        # One that only shares the code of its parent may need more than a sentence, as those of the tools do.
+        # A class that inherits its code may take more arguments than a message, as the CLI's errors do.
         if "code" in vars(found) and not issubclass(found, errors.StartError) and _is_of_the_daemon(found)
     }
 
@@ -67,7 +67,7 @@ class UnknownRoute(Unavailable):
 
 
 def error_from_body(status: int, body: bytes, peer: str) -> DSDBError:
-    """The error a peer answered with, as the class of its code; Unavailable for a body that is no error of DSDB."""
+    """Return the exception for a peer's error response, or Unavailable if the body is not a DSDB error."""
     try:
         decoded = decode_json(body, ErrorBody)
     except msgspec.MsgspecError:
@@ -82,22 +82,22 @@ def error_from_body(status: int, body: bytes, peer: str) -> DSDBError:
 
 
 KEPT_ALIVE = "application/x-dsdb-kept-alive"
-"""Content type of an answer that took long: zero bytes while it was made, then a tag byte and the body."""
+"""The content type of a slow response: zero bytes as keep-alives, then a tag byte and the body."""
 TAG_ALIVE, TAG_ANSWER, TAG_ERROR = b"\0", b"\1", b"\2"
 _HELD_BACK = frozenset((Lane.WRITE, Lane.DELETE, Lane.BULK))
 """Lanes in which requests to a peer that is down fail immediately, unless they are a last resort."""
 _PROBE_TIMEOUT_S = 1.0
-"""Time-out of the probe that precedes a last-resort request to a peer that is down."""
+"""The timeout of the probe that precedes a last-resort request to a peer that is down."""
 _CLOSED = (ConnectionError, aiohttp.ServerDisconnectedError, aiohttp.ClientPayloadError)
 """Errors of a request whose connection the peer has closed or reset."""
 _AWAY_S = 2.0
 """How long a peer is avoided after a connection to it failed."""
 _MOVED_S = 10.0
-"""How long calls follow a peer to its new address; it repeats that address while anybody may need it."""
+"""How long requests are redirected to a peer's new address. The peer repeats its announcement while needed."""
 
 
 class PeerClient:
-    """Sends requests to other nodes, over a channel for each peer and lane; to be used on one event loop."""
+    """Sends requests to other nodes, with one channel per peer and lane. Use it on one event loop."""
 
     def __init__(
         self,
@@ -106,9 +106,10 @@ class PeerClient:
         *,
         write_connections: int = limits.MAX_PEER_CONNECTIONS,
     ) -> None:
-        """``sender`` gives the cluster id (empty before the node belongs to one) and the node's uuid.
+        """Create a client.
 
-        ``write_connections``: to each peer, for the lane that carries writes.
+        ``sender`` returns the cluster ID (empty before the node has a cluster) and the node's UUID.
+        ``write_connections`` is the maximum number of connections per peer in the write lane.
         """
         self.security = security
         self._sender = sender
@@ -119,17 +120,17 @@ class PeerClient:
         self._moved: dict[str, tuple[str, float]] = {}
         self.secret_verdicts = SecretVerdicts(time.monotonic)
         self.answered_s: dict[str, float] = {}
-        """When each peer last answered anything, by the monotonic clock."""
+        """The monotonic time of each peer's last response."""
 
     def follow(self, former: str, address: str) -> None:
-        """The peer at ``former`` has another address now: send it there what is for ``former``."""
+        """Temporarily redirect requests for the address ``former`` to ``address``."""
         if len(self._moved) >= limits.MAX_PEER_POOLS:
             self._moved.clear()
         self._moved.pop(address, None)
         self._moved[former] = address, time.monotonic() + _MOVED_S
 
     def current(self, address: str) -> str:
-        """Where the peer is that is known by an address. Any thread may call it."""
+        """Return the current address of the peer known as ``address``, following any redirect. Thread-safe."""
         moved = self._moved.get(address)
         return address if moved is None or moved[1] < time.monotonic() else moved[0]
 
@@ -138,20 +139,20 @@ class PeerClient:
         return self.current(address) in self._down
 
     def lately_away(self, address: str) -> bool:
-        """Whether to ask another replica first: the peer is down, its circuit is open, or it failed a moment ago."""
+        """Return True if the peer is down, has an open circuit or just failed, so other replicas are preferred."""
         if address in self._down:
             return True
         since_s = self._away_since_s.get(address)
         if since_s is not None and time.monotonic() - since_s < _AWAY_S:
             return True
         line = self._lines.get((address, Lane.READ))
-        # A peer that may be tried counts as up: if it were asked last, no request would ever find that it answers.
+        # A peer that is due for a trial counts as up; if it were tried last, no request would detect its recovery.
         return line is not None and line.breaker.refuses(time.monotonic())
 
     def set_down(self, address: str, reason: str) -> None:
-        """The peer is down: cancel all requests to it; further writes and copies fail at once.
+        """Mark a peer as down and cancel its requests; further writes and transfers fail immediately.
 
-        Control requests are still sent, and reads where no other replica can be asked.
+        Control requests are still sent, as are reads for which no other replica is available.
         """
         self._down[address] = reason
         for (other, lane), line in self._lines.items():
@@ -159,7 +160,7 @@ class PeerClient:
                 line.went_down()
 
     def set_up(self, address: str) -> None:
-        """The peer is up again: close its circuits."""
+        """Mark a peer as up and close its circuit breakers."""
         self._down.pop(address, None)
         self._away_since_s.pop(address, None)
         for (other, _), line in self._lines.items():
@@ -167,7 +168,7 @@ class PeerClient:
                 line.breaker.healed()
 
     def forget(self, address: str) -> None:
-        """The peer is no member any more: close its connections."""
+        """Close the connections to a peer that is no longer a member, and discard its state."""
         self._down.pop(address, None)
         self._away_since_s.pop(address, None)
         self.answered_s.pop(address, None)
@@ -175,18 +176,18 @@ class PeerClient:
             self._lines.pop(key).close()
 
     def breaker_counts(self, address: str) -> tuple[int, int]:
-        """How many circuits to a peer are open now, and how often one was opened."""
+        """Return the number of open circuits to a peer and the total number of times that they have opened."""
         found = [line.breaker for (other, _), line in self._lines.items() if other == address]
         return sum(not breaker.is_closed for breaker in found), sum(breaker.openings for breaker in found)
 
     def readings(self, address: str, *lanes: Lane) -> list[LinkReading]:
-        """The kernel's figures of the connections to a peer in some lanes."""
+        """Return the kernel's TCP statistics for the connections to a peer in the given lanes."""
         lines = [line for lane in lanes if (line := self._lines.get((address, lane))) is not None]
         found = [tcp_info.read(sock) for line in lines for sock in line.sockets()]
         return [reading for reading in found if reading is not None]
 
     def renew(self, address: str, lane: Lane) -> None:
-        """Have the next request in a lane make a new connection; none may be under way."""
+        """Make the next request in a lane use a new connection. No request may be in flight in that lane."""
         line = self._lines.get((address, lane))
         if line is not None:
             line.close()
@@ -221,14 +222,14 @@ class PeerClient:
         digest: str = "",
         last_resort: bool = False,
     ) -> bytes:
-        """The body of a 2xx answer of ``http://address path_qs``.
+        """Send a request to a peer and return the body of its 2xx response.
 
-        ``timeout_s`` bounds the wait for a connection and the connection's silence, not the whole call. ``lane``: that
-        of the path, when it is not given. ``digest``: ``signing.digest_of(body)``, if it is known. Raises
-        PeerUnreachable, also at once where the peer is known to be down, or the error the peer answered with.
+        ``timeout_s`` limits the wait for a connection and the inactivity on it, not the whole call. ``lane`` defaults
+        to the lane for the path. ``digest`` is ``signing.digest_of(body)``, if already known. ``last_resort`` tries the
+        peer even if it is down or its circuit is open. That applies to every read, because reads go to a peer that is
+        ``lately_away`` only when no other owner is left.
 
-        ``last_resort``: the caller has no better peer, so try this peer even if it is down or its circuit is open. That
-        applies to every read, because reads go to a peer that is ``lately_away`` only when no other owner is left.
+        Raises the error that the peer returned, or PeerUnreachable (immediately if the peer is known to be down).
         """
         address = self.current(address)
         lane = lane_of(path_qs) if lane is None else lane
@@ -272,7 +273,7 @@ class PeerClient:
     async def _require_return(self, address: str, *, probe: bool) -> None:
         """Raise PeerUnreachable for a peer that is down, unless a ``probe`` finds that it has just returned.
 
-        The probe has a short time-out, so that a peer that hangs does not use up the long time-out of the request.
+        The probe has a short timeout, so that a peer that hangs does not use up the long timeout of the request.
         """
         if not probe:
             raise PeerUnreachable(f"{address} is down: {self._down[address]}", sent=False)
@@ -315,10 +316,10 @@ class PeerClient:
         piece_bytes: int,
         last_resort: bool = False,
     ) -> AsyncIterator[Pieces]:
-        """The body of a 2xx answer in pieces, as they come; about ``piece_bytes`` are read before they are taken.
+        """Send a request and yield the body of its 2xx response as a stream, buffering about ``piece_bytes``.
 
-        It has a connection of its own, so that it holds up no other request. ``timeout_s`` bounds the silence. Raises
-        as ``call`` does, also while pieces are taken; an answer that ends early counts as no answer.
+        The request uses a dedicated connection, so it blocks no other request. ``timeout_s`` limits inactivity. Raises
+        the same errors as ``call``, also during iteration; a truncated response raises PeerUnreachable.
         """
         address = self.current(address)
         if address in self._down:
@@ -365,7 +366,7 @@ class PeerClient:
 
 
 class _NodeConnector(aiohttp.BaseConnector):
-    """Has an aiohttp session use a connection that is opened like all others between nodes."""
+    """An aiohttp connector that opens connections in the same way as all other node-to-node traffic."""
 
     def __init__(self, address: str, security: LinkSecurity) -> None:
         super().__init__(limit=1, force_close=True)
@@ -377,18 +378,18 @@ class _NodeConnector(aiohttp.BaseConnector):
 
 
 class Pieces:
-    """The pieces of a body as they arrive: joining them would copy every byte once more."""
+    """An async iterator over the chunks of a response body, which avoids the copy needed to join them."""
 
     def __init__(self, response: aiohttp.ClientResponse) -> None:
         self._response = response
         self._content = response.content
 
     def take_over(self) -> tuple[bytes, socket.socket | None]:
-        """The bytes received so far, and the socket with the rest of the body.
+        """Return the bytes received so far, and a socket from which to read the rest of the body.
 
-        For bodies of a known length only. A thread reads the rest, because writes would have to wait while the event
-        loop reads a long body. The caller closes the socket. None where the body is complete, and for an encrypted
-        connection, whose rest comes in pieces.
+        Use this only for bodies of known length. A thread can then read the rest without blocking writes on the event
+        loop. The caller closes the socket. The socket is None if the body is complete or the connection is encrypted;
+        in that case, iterate over any remaining chunks.
         """
         came = self._content.read_nowait()
         connection = self._response.connection
@@ -397,7 +398,7 @@ class Pieces:
         if connection.transport.get_extra_info("sslcontext") is not None:
             return came, None
         connection.protocol.pause_reading()
-        # A descriptor of its own: the transport may close its one at any time.
+        # Duplicate the descriptor, because the transport may close the original at any time.
         taken = socket.socket(fileno=os.dup(connection.transport.get_extra_info("socket").fileno()))
         return came, taken
 

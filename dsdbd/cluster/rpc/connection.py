@@ -1,7 +1,7 @@
-"""A connection to another node, which carries one request after another.
+"""A connection to another node that carries one request at a time.
 
-Nodes send each other thousands of small requests a second, and large batches. A general HTTP client takes more than
-twice the processor time for the former, and copies the latter several times.
+Nodes exchange thousands of small requests per second as well as large batches. A general-purpose HTTP client needs more
+than twice the CPU time for small requests and copies large batches several times.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ P = TypeVar("P", bound=asyncio.BaseProtocol)
 
 
 class NoConnection(Exception):
-    """No connection could be made, for the reason in ``__cause__``: an OSError or a TimeoutError."""
+    """A connection attempt failed; ``__cause__`` holds the OSError or TimeoutError."""
 
 
 class PeerConnection(asyncio.Protocol):
-    """One connection; ``connect`` makes it.
+    """An HTTP connection to a peer, created by ``connect``.
 
-    ``socket``: for the kernel's figures. ``is_open``: whether it can take a request. ``used_s``: when the last one was
-    answered.
+    ``socket`` is exposed for reading TCP statistics. ``is_open`` is True if the connection can accept a request.
+    ``used_s`` is the time of the last response.
     """
 
     def __init__(self, sock: socket.socket) -> None:
@@ -46,10 +46,10 @@ class PeerConnection(asyncio.Protocol):
         self._timer: asyncio.TimerHandle | None = None
 
     async def request(self, parts: Sequence[bytes], silence_s: float) -> Answer:
-        """Send a request and return its answer.
+        """Send a request and return the response.
 
-        Raises TimeoutError after a silence of ``silence_s``, OSError where the connection breaks, BrokenAnswer,
-        TooLongAnswer. The connection is closed then, and where the caller is cancelled.
+        Raises TimeoutError after ``silence_s`` of inactivity, OSError if the connection breaks, BrokenAnswer or
+        TooLongAnswer. The connection is closed on any error and on cancellation.
         """
         loop = asyncio.get_running_loop()
         if self._transport is None:
@@ -73,13 +73,13 @@ class PeerConnection(asyncio.Protocol):
         return answer
 
     def close(self) -> None:
-        """Close the connection at once; a request under way fails."""
+        """Close the connection immediately, failing any request in flight."""
         self.is_open = False
         if self._transport is not None:
             self._transport.abort()
 
     def _check_silence(self, silence_s: float) -> None:
-        """Fail the request when the peer has neither taken nor sent a byte for so long."""
+        """Fail the request if no byte has been sent or received for ``silence_s``."""
         loop = asyncio.get_running_loop()
         unsent_bytes = 0 if self._transport is None else self._transport.get_write_buffer_size()
         if unsent_bytes < self._unsent_bytes:
@@ -97,14 +97,14 @@ class PeerConnection(asyncio.Protocol):
     # --- called by the event loop
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Take requests."""
+        """Store the transport and mark the connection as open."""
         self._transport = cast("asyncio.Transport", transport)
         self.is_open = True
 
     def data_received(self, data: bytes) -> None:
-        """Read on in the answer."""
+        """Feed received bytes to the response parser."""
         if self._answered is None or self._answered.done() or self._reader is None:
-            self.close()  # nobody has asked
+            self.close()  # no request is in flight
             return
         self._active_s = asyncio.get_running_loop().time()
         try:
@@ -116,14 +116,14 @@ class PeerConnection(asyncio.Protocol):
             self._answered.set_result(answer)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Fail the request under way."""
+        """Mark the connection as closed and fail any request in flight."""
         self.is_open = False
         self._transport = None
         self._fail(exc if isinstance(exc, OSError) else ConnectionResetError("the connection was closed"))
 
 
 async def connect(address: str, security: LinkSecurity, make_protocol: Callable[[socket.socket], P]) -> P:
-    """A new connection. Raises NoConnection, and SecretRefused as ``dial`` does."""
+    """Open a connection to a peer. Raises NoConnection, or SecretRefused from ``dial``."""
     try:
         host, port = split_address(address)
         return await dial(host, port, make_protocol, Purpose.HTTP, security, limits.PEER_CONNECT_TIMEOUT_S)

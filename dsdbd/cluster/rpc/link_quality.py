@@ -1,6 +1,6 @@
-"""Packet loss and round-trip time of the link to one peer. Pure.
+"""Tracks packet loss and round-trip time on the link to one peer. Pure.
 
-The figures are the kernel's (``tcp_info``), so that a busy program on either side is not taken for a bad network.
+The statistics come from the kernel (``tcp_info``), so that a busy process is not mistaken for a bad network.
 """
 
 from __future__ import annotations
@@ -12,34 +12,37 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 WINDOW_S = 2.5
-"""Lost packets are reported for so long."""
+"""How long packet loss continues to be reported."""
 LEAST_RESENT = 2
 SOON_S = 1.0
 LEAST_RESENT_SOON = 3
-"""So many in a shorter time count as well, on a link that carried much before without a loss."""
+"""This many retransmissions within ``SOON_S`` also count as loss, even after a lot of loss-free traffic."""
 RESENT_SHARE = 0.05
-"""Of the packets sent; a few are lost on good networks, too."""
+"""The fraction of packets that must be retransmitted to report loss; healthy networks also lose a few."""
 LATE_S = 0.02
-"""A shorter round trip is never called slow."""
+"""A round trip shorter than this is never reported as slow."""
 LATE_FACTOR = 4.0
-"""A round trip is slow when it takes so many times the usual."""
+"""A round trip is slow if it exceeds the usual round-trip time by this factor."""
 LATE_LEAST = 2
-"""New connections in a row that must show it."""
+"""The number of consecutive new connections that must be slow before the link is reported."""
 CONFIRMING_RTT_S = 0.1
 """A single new connection this slow confirms a suspicion, because a further probe would delay the report."""
 DOUBT_S = 0.01
-"""On older connections more than this only raises suspicion: kernels may delay an acknowledgement by 40 ms, until a
-busy program answers. A new connection is acknowledged at once."""
+"""On an established connection, a round trip above this only marks the link as suspect.
+
+Kernels may delay an acknowledgement by 40 ms while a process is busy, whereas a new connection is acknowledged
+immediately.
+"""
 _USUAL_DOUBLES_S = 3600.0
-"""The usual round-trip time rises so fast, because networks are rebuilt, and falls at once."""
+"""The baseline round-trip time can double once per this interval, to follow network changes. It drops immediately."""
 _LEAST_USUAL_S = 1e-5
 
 
 class LinkReading(NamedTuple):
-    """Figures of a connection since it was opened; ``rtt_s`` is smoothed: an eighth of each new value counts.
+    """The cumulative TCP statistics of a connection; ``rtt_s`` is smoothed with a weight of 1/8 per sample.
 
-    ``needless``: packets that were resent although the first had arrived, as the peer reports them (RFC 2883). A busy
-    machine acknowledges late, and the kernel then resends packets that were not lost.
+    ``needless`` counts spurious retransmissions, as reported by the peer (RFC 2883). A busy host acknowledges late,
+    which makes the kernel retransmit packets that were not lost.
     """
 
     connection: int
@@ -50,7 +53,7 @@ class LinkReading(NamedTuple):
 
 
 class LinkQuality:
-    """The link to one peer by repeated readings; the first of each round is that of the probe's connection."""
+    """Estimates the quality of the link to one peer from periodic TCP statistics."""
 
     def __init__(self) -> None:
         self._known: dict[int, LinkReading] = {}
@@ -60,19 +63,19 @@ class LinkQuality:
         self.is_doubtful = False
         """Whether the next probe should use a new connection."""
         self.usual_s = 0.0
-        """The shortest recent round-trip time, 0 while nothing is known."""
+        """The shortest recent round-trip time, or 0 if there is no sample yet."""
         self.rtt_s = 0.0
-        """The same of the newest connection."""
+        """The round-trip time of the newest connection."""
 
     def look(self, now_s: float, pulse: Sequence[LinkReading], others: Sequence[LinkReading] = ()) -> None:
-        """Take in readings: of the probes' connections, whose packets come one by one, and of others."""
+        """Process readings from the probe connections (``pulse``) and from the other connections to the peer."""
         known, self._known = self._known, {}
         resent = sent = 0
         for reading in (*pulse, *others):
             before = known.get(reading.connection)
             if before is None or any(then > now for then, now in zip(before[2:], reading[2:], strict=True)):
                 before = LinkReading(reading.connection, 0.0, 0, 0)
-            # A needless packet is reported a little later than it is sent, so this may be below 0.
+            # A spurious retransmission is reported slightly after it is sent, so this may be negative.
             resent += reading.resent - before.resent - (reading.needless - before.needless)
             sent += reading.sent - before.sent
             self._known[reading.connection] = reading
@@ -96,19 +99,19 @@ class LinkQuality:
             self.is_doubtful = self.rtt_s >= max(LATE_S, LATE_FACTOR * self.usual_s)
             self._late = self._late + weight if self.is_doubtful else 0
             return
-        # There may have been two values since: then this is no more than the newest.
+        # Assume two samples since the last reading, so that the estimate does not exceed the newest sample.
         newest_s = before.rtt_s + 4 * (reading.rtt_s - before.rtt_s)
         if newest_s >= max(DOUBT_S, LATE_FACTOR * self.usual_s):
             self.is_doubtful = True
 
     def begin_anew(self) -> None:
-        """The peer is up again: packets that were lost meanwhile say nothing about the link now."""
+        """Reset the statistics when the peer is back up, because losses during the outage are irrelevant."""
         self._lost.clear()
         self._late = 0
 
     @property
     def lost(self) -> tuple[int, int]:
-        """Packets that were resent recently, and all that were sent."""
+        """The number of recently retransmitted packets and the total number recently sent."""
         return self._lost_within(WINDOW_S)
 
     def _lost_within(self, age_s: float) -> tuple[int, int]:
@@ -116,7 +119,7 @@ class LinkQuality:
         return max(0, sum(resent for _, resent, _ in late)), sum(sent for _, _, sent in late)
 
     def problem(self) -> str:
-        """What is wrong with the link; empty where nothing is."""
+        """Return a description of the link's packet loss or high latency, or "" if the link is healthy."""
         for age_s, least in ((WINDOW_S, LEAST_RESENT), (SOON_S, LEAST_RESENT_SOON)):
             resent, sent = self._lost_within(age_s)
             if resent >= least and resent >= RESENT_SHARE * sent:

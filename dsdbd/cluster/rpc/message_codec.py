@@ -1,6 +1,6 @@
-"""Encodes and decodes the messages between nodes: MessagePack bodies of requests and of their answers.
+"""Encodes and decodes the MessagePack bodies of requests and responses between nodes.
 
-What cannot be decoded comes from a node of another version. Only the messages of membership are JSON.
+A decoding error indicates a peer of a different version. Membership messages use JSON instead.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ _encoder = msgspec.msgpack.Encoder()
 
 
 def encode(message: object) -> bytes:
-    """The body that carries a message."""
+    """Encode a message as MessagePack."""
     return _encoder.encode(message)
 
 
 def decode_request(body: bytes, kind: type[_Message]) -> _Message:
-    """The message in the body of a request. Raises RequestError."""
+    """Decode the message in a request body. Raises RequestError."""
     try:
         return decode_msgpack(body, kind)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
@@ -30,7 +30,7 @@ def decode_request(body: bytes, kind: type[_Message]) -> _Message:
 
 
 def decode_answer(body: bytes, kind: type[_Message], peer: str) -> _Message:
-    """The message in the body of an answer of ``peer``. Raises ShardUnavailable."""
+    """Decode the message in a response from ``peer``. Raises ShardUnavailable."""
     try:
         return decode_msgpack(body, kind)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:

@@ -1,7 +1,7 @@
-"""Peers that this node refuses to talk to, or that refuse this node, with the reasons.
+"""Tracks the peers that this node rejects or that reject this node, with the reasons.
 
-A refusal is noted again every minute at least while it lasts. It ends when the peer is connected, or when it was not
-noted for a while.
+An ongoing rejection is recorded at least once a minute. It is cleared when the peer connects, or when it has not been
+recorded for a while.
 """
 
 from __future__ import annotations
@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 
 _OVER_S = 150.0
-"""Two of the minutes after which a refusal is noted again, and some seconds."""
+"""A rejection expires after this time, which is a little over two of the one-minute reporting intervals."""
 _VERDICT_S = 10.0
 """How long a response counts as evidence. Members are contacted every few seconds at least."""
 
 
 class SecretVerdicts:
-    """Which peers have recently accepted or rejected this node's secret. Use it on the event loop."""
+    """Tracks which peers have recently accepted or rejected this node's secret. Use it on the event loop."""
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
@@ -44,22 +44,22 @@ class SecretVerdicts:
 
 
 class RefusedPeers:
-    """Peer address to the latest reason. Use it on the event loop."""
+    """Maps each rejected or rejecting peer to the latest reason. Use it on the event loop."""
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
         self._reasons: dict[str, tuple[str, float]] = {}
 
     def note(self, peer: str, reason: str) -> None:
-        """A peer was refused, or refuses this node, just now."""
+        """Record that a peer was rejected or has rejected this node."""
         self._reasons[peer] = reason, self._now_s()
 
     def over(self, peer: str) -> None:
-        """The peer is no longer refused."""
+        """Clear the recorded rejection for a peer."""
         self._reasons.pop(peer, None)
 
     def current(self, connected: Collection[str]) -> dict[str, str]:
-        """What is still so; ``connected``: peers with a link that both sides have proved the secret for."""
+        """Return the current rejections, excluding ``connected`` peers, which have authenticated successfully."""
         now_s = self._now_s()
         self._reasons = {
             peer: (reason, told_s)

@@ -1,8 +1,8 @@
-"""Finds the cluster secret, and decides when a node may run without one.
+"""Locates the cluster secret, and decides when a node may run without one.
 
-Between machines every node needs the same secret; a cluster on loopback may do without where clients need no user. The
-founder of a cluster creates one, so that the operator only has to copy a file. On loopback, where a proxy may make
-strangers look like local programs, other nodes copy it themselves.
+Nodes on different hosts all need the same secret. A cluster on loopback needs none if authentication is disabled. The
+bootstrapping node generates a secret, so that the operator only has to copy a file. On loopback, where a proxy can make
+remote clients look local, the other nodes copy the file automatically.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ if TYPE_CHECKING:
 
 FILE_NAME = "cluster.secret"
 _ACCEPTED_NAME = "cluster.secret.accepted"
-"""Further secrets, while the cluster changes its secret."""
+"""The file with the additional secrets that are accepted during a secret rotation."""
 _HEX_SECRET = re.compile(rb"hex:((?:[0-9a-f]{2})+)")
 _MIN_BYTES = 16
 
 
 def is_loopback(host: str) -> bool:
-    """Whether an address to bind reaches this machine only; an empty host and a wildcard do not."""
+    """Return True if a bind host is reachable only from this host; False for an empty host or a wildcard."""
     if host in ("", "0.0.0.0", "::"):  # noqa: S104 - compared, not bound
         return False
     try:
@@ -45,12 +45,12 @@ def is_loopback(host: str) -> bool:
 
 
 def is_on_loopback(config: Config) -> bool:
-    """Whether only programs of this machine reach the addresses for nodes."""
+    """Return True if all node-to-node listeners are bound to loopback."""
     return all(is_loopback(split_address(one)[0]) for one in (config.bind_address, config.meta.http_bind_address))
 
 
 def link_security(config: Config, secret: bytes) -> LinkSecurity:
-    """What proves this node to others, and how it connects to them."""
+    """Return the secrets and TLS settings with which this node authenticates and connects to peers."""
     cluster, files = config.cluster, None
     if cluster.encryption_certificate is not None:
         files = CertificateFiles(
@@ -63,13 +63,13 @@ def link_security(config: Config, secret: bytes) -> LinkSecurity:
 
 
 def own_secret_file(config: Config) -> str:
-    """The secret that other nodes on loopback may copy; empty where it is the operator's to give."""
+    """Return the path of the secret that other loopback nodes may copy, or "" if the operator supplies it."""
     mine = config.meta.cluster_secret_file is None and is_on_loopback(config)
     return str(config.meta.dir / FILE_NAME) if mine else ""
 
 
 def read_secret(path: Path) -> bytes:
-    """The secret in a file, without surrounding blanks; raises SecretError when it is missing, short or open to all."""
+    """Read a secret and strip whitespace. Raises SecretError if it is missing, short or world-readable."""
     try:
         secret = path.read_bytes().strip()
         mode = path.stat().st_mode
@@ -90,9 +90,9 @@ def check_secret(secret: bytes, path: Path, mode: int) -> None:
 
 
 def odd_secret(configured: Path | None, meta_dir: Path) -> str:
-    """A sentence about a secret that an editor has saved in another way than it was; empty for one in plain text.
+    """Return a warning if the secret file has an unusual encoding or invisible characters, otherwise "".
 
-    It is used as it is: nodes that all have the very same file agree.
+    The secret is still used unchanged, so nodes with identical files accept each other.
     """
     path = configured or meta_dir / FILE_NAME
     if not path.is_file():
@@ -121,10 +121,11 @@ def resolve_secret(
     asks_users: bool,
     cluster_file: Path | None = None,
 ) -> bytes:
-    """The secret to use; empty where all addresses are loopback, unless this node ``asks_users`` and founds a cluster.
+    """Return the cluster secret, generating one in ``meta_dir`` if this node bootstraps the cluster.
 
-    A node that ``founds`` a cluster on other addresses, or is its whole cluster until now, gets a new one in
-    ``meta_dir``: nobody else has one that it could copy. Any other must be given it. Raises SecretError.
+    A node on loopback without a secret file gets an empty secret, unless it bootstraps a cluster (``founds``) with
+    authentication enabled (``asks_users``). On other addresses, a node that bootstraps or is the only member generates
+    a secret, and any other node must be given one. Raises SecretError.
     """
     if configured is not None:
         return read_secret(configured)
@@ -151,9 +152,9 @@ def store_secret(meta_dir: Path, secret: bytes) -> None:
 
 
 def store_secrets(meta_dir: Path, secrets: Sequence[bytes]) -> None:
-    """Store the secret of this node, the first one, and those that it accepts from others.
+    """Store the first of ``secrets`` as this node's secret, and all of them as accepted from peers.
 
-    A crash in the middle leaves a node that accepts all of them.
+    After a crash partway through, the node accepts all of the secrets.
     """
     accepted = meta_dir / _ACCEPTED_NAME
     write_atomic(accepted, b"".join(_accepted_line(secret) for secret in secrets), mode=0o600)
@@ -179,7 +180,7 @@ def _accepted_secrets(config: Config) -> list[bytes]:
 
 
 def copy_secret(source: Path, meta_dir: Path) -> bytes:
-    """Take the secret of a member of this machine into ``meta_dir``. Raises SecretError where this user may not."""
+    """Copy the secret of a member on the same host into ``meta_dir``. Raises SecretError on failure."""
     secret = read_secret(source)
     try:
         store_secret(meta_dir, secret)

@@ -1,9 +1,9 @@
-"""Proof that a node-to-node request comes from a holder of the cluster secret: HMAC-SHA256 over what is asked.
+"""Signs and verifies node-to-node requests with HMAC-SHA256 and the cluster secret.
 
-The signature covers method, path with query, cluster id, sender and the digest of the body, so none of them can be
-changed on the way. The digest travels in the head: the receiver knows before the body comes that a node sends it. A
-recorded request can be sent again; that is harmless, because every node-to-node request is idempotent: points are
-rewritten with equal values, metadata commands carry a request id, joins carry the node's uuid.
+The signature covers the method, path and query string, cluster ID, sender and body digest, so none of them can be
+altered in transit. The digest is sent in a header, so the receiver can authenticate the sender before the body arrives.
+Replays are harmless because every node-to-node request is idempotent: points are rewritten with the same values,
+metadata commands carry a request ID, and joins carry the node's UUID.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ CLUSTER_HEADER = "X-DSDB-Cluster"
 SENDER_HEADER = "X-DSDB-Node"
 SIGNATURE_HEADER = "X-DSDB-Signature"
 DIGEST_HEADER = "X-DSDB-Body-Digest"
-"""The first release does not send it."""
+"""The header with the SHA-256 digest of the body. The first release does not send it."""
 HEADERS = (CLUSTER_HEADER, SENDER_HEADER, SIGNATURE_HEADER, DIGEST_HEADER)
 _NAMES = {name.lower(): name for name in HEADERS}
 _MAX_LENGTH_DIGITS = 12
@@ -31,14 +31,14 @@ _USUAL_HEAD = re.compile(
     + "".join(rf"{name}: ([!-~]*)\r\n" for name in HEADERS).encode()
     + rb"Content-Length: ([0-9]{1,12})\r\n\r\n"
 )
-"""The head that ``PeerClient.call`` sends."""
+"""Matches the request line and headers that ``PeerClient.call`` sends."""
 
 
 class SignedHead(NamedTuple):
-    """The head of a request that may be signed.
+    """The request line and headers of a request that may be signed.
 
-    ``headers`` has the names in ``HEADERS`` unchanged and all other names in lower case, and may omit Host and
-    Content-Length. ``body_bytes`` is the length of the body, and ``size_bytes`` is the length of the head.
+    ``headers`` has the names in ``HEADERS`` unchanged and all other names in lowercase, and may omit Host and
+    Content-Length. ``body_bytes`` is the length of the body, and ``size_bytes`` is the length of the header section.
     """
 
     method: str
@@ -49,7 +49,7 @@ class SignedHead(NamedTuple):
 
 
 def read_head(data: bytes) -> SignedHead | None:
-    """The head at the begin of some bytes; None where it is not complete or its body has no plain length. Pure."""
+    """Parse the request headers at the start of ``data``; return None if incomplete or unsupported. Pure."""
     if (usual := _USUAL_HEAD.match(data)) is not None:
         method, path_qs, *values, length = b"\n".join(usual.groups()).decode().split("\n")
         return SignedHead(method, path_qs, dict(zip(HEADERS, values, strict=True)), int(length), usual.end())
@@ -73,7 +73,7 @@ def _read_any_head(data: bytes) -> SignedHead | None:
 
 
 def digest_of(body: bytes) -> str:
-    """Hex SHA-256 of a body."""
+    """Return the SHA-256 digest of ``body`` in hexadecimal."""
     return hashlib.sha256(body).hexdigest()
 
 
@@ -83,7 +83,7 @@ EMPTY_DIGEST = digest_of(b"")
 def sign(
     secret: bytes, *, method: str, path_qs: str, cluster_id: str, sender: str, body: bytes = b"", digest: str = ""
 ) -> str:
-    """Hex signature of one request; ``path_qs`` is the raw path with its query string, ``digest`` that of the body."""
+    """Return the hexadecimal signature of a request; ``path_qs`` is the raw path with its query string."""
     text = "\n".join(("dsdb-node-1", method, path_qs, cluster_id, sender, digest or digest_of(body)))
     keyed = _keyed(secret).copy()
     keyed.update(text.encode(errors="replace"))
@@ -98,16 +98,16 @@ def _keyed(secret: bytes) -> hmac.HMAC:
 def signed_headers(
     secret: bytes, *, method: str, path_qs: str, cluster_id: str, sender: str, body: bytes, digest: str = ""
 ) -> dict[str, str]:
-    """The headers that prove one request; ``digest``: that of the body, if it is known."""
+    """Return the headers that authenticate a request; ``digest`` is the body digest, if already known."""
     digest = digest or (digest_of(body) if body else EMPTY_DIGEST)
     signature = sign(secret, method=method, path_qs=path_qs, cluster_id=cluster_id, sender=sender, digest=digest)
     return {CLUSTER_HEADER: cluster_id, SENDER_HEADER: sender, SIGNATURE_HEADER: signature, DIGEST_HEADER: digest}
 
 
 def is_signed(headers: Mapping[str, str], secrets: Sequence[bytes], *, method: str, path_qs: str, digest: str) -> bool:
-    """Whether a request whose body has this digest is signed with one of the secrets, or without any if there is none.
+    """Return True if the request is signed with one of ``secrets``, or with an empty key if there are none.
 
-    Compared in constant time.
+    The comparison takes constant time.
     """
     cluster_id, sender = headers.get(CLUSTER_HEADER, ""), headers.get(SENDER_HEADER, "")
     signature = headers.get(SIGNATURE_HEADER, "").encode(errors="replace")

@@ -1,21 +1,21 @@
-"""A member that starts under another name, address or port than before: it keeps its identity, numbers and shards.
+"""Handles a member that starts with a new host name, address or port; it keeps its identity, IDs and shards.
 
-The metadata register addresses, and a vote belongs to one, so both have to change:
+Both the registration in the metadata and the Raft voter are tied to an address, so both must change:
 
-1. Before it starts, the node tells the others (``announcement``). They refuse the address of another member and a
-   copied directory; else they follow the node to its new address from then on.
-2. It takes part in Raft under its former address, with its journal: where two nodes vote, nothing could be changed
-   without it. It opens the connections itself.
-3. It registers its new addresses.
-4. It asks the leader to end the vote of the former address, stores the phase ``joining``, starts Raft again under the
-   new address, and gets a vote like any node that joins. While the others need its vote it keeps the former one.
+1. Before starting, the node announces the change (``announcement``). Peers reject another member's address or a copied
+   directory; otherwise they redirect their requests to the new address.
+2. The node runs Raft under its previous address with its existing journal, opening the connections itself. With only
+   two voters, nothing could be committed without it.
+3. The node registers its new addresses.
+4. The node asks the leader to remove the old voter, stores the phase ``joining``, restarts Raft under the new address,
+   and is promoted like any joining node. The old voter remains for as long as the quorum needs it.
 
-``node.json`` has the address to which the vote belongs. So a crash before the end of step 4 leads to step 1 or, with
-the phase ``joining``, to a node that goes on to join.
+``node.json`` holds the address under which the node votes. After a crash before the end of step 4, the node restarts at
+step 1 or, in the phase ``joining``, continues to join.
 
-Peers tell a node that starts where they know it. If a process with the same identity runs there, such as a copy that
-was started first, this one ends.
+Peers tell a starting node which address they have for it. If a process with the same identity runs at that address,
+such as a copy that was started first, the starting node exits.
 
-A node that votes alone changes its vote by itself before it starts, and lists in ``node.json`` every address that the
-vote may have until that is done.
+A sole voter changes its Raft address offline before it starts. Until that is done, ``node.json`` lists every address
+that the voter may have.
 """

@@ -1,6 +1,6 @@
-"""A member with a new name, address or port tells the others, which follow it there before the metadata name it.
+"""Announces a member's new address, so that peers can use it before the metadata is updated.
 
-They refuse the address of another member, and a copy of a node's directory that runs beside the original.
+Peers reject another member's address, and a copy of a node's directory that runs alongside the original.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ if TYPE_CHECKING:
 
 PATH = "/cluster/moved"
 _TELL_TIMEOUT_S = 5.0
-"""Longer than a member waits for an answer at the former address."""
+"""Must exceed the time that a member waits for a response from the previous address."""
 
 
 async def tell(peers: PeerClient, change: AddressChange, addresses: Iterable[str]) -> dict[str, AddressChangeAnswer]:
-    """Tell the nodes at some addresses; returns the answers. Raises MembershipRefused where one of them refuses."""
+    """Announce an address change and return the responses. Raises MembershipRefused if a node rejects it."""
 
     async def tell_one(address: str) -> AddressChangeAnswer | None:
         try:
@@ -45,7 +45,7 @@ async def tell(peers: PeerClient, change: AddressChange, addresses: Iterable[str
 
 
 async def note(node: LocalNode, body: bytes) -> AddressChangeAnswer:
-    """Follow a member to its new address. Raises MembershipRefused."""
+    """Handle an announced address change by redirecting requests. Raises MembershipRefused."""
     change = decode_json(body, AddressChange)
     state = node.metadata.state
     refuse_taken(state, change)
@@ -60,7 +60,7 @@ async def note(node: LocalNode, body: bytes) -> AddressChangeAnswer:
 
 
 def addresses_by_uuid(state: MetaState) -> dict[str, set[str]]:
-    """The node-to-node addresses of all registered nodes: one each, except in the middle of a change."""
+    """Return the node-to-node addresses of each registered node; a node has several only while moving."""
     found: dict[str, set[str]] = {}
     for node in state.nodes:
         found.setdefault(node.uuid, set()).add(node.tcp_addr)
@@ -68,12 +68,12 @@ def addresses_by_uuid(state: MetaState) -> dict[str, set[str]]:
 
 
 def addresses_of_others(state: MetaState, uuid: str) -> set[str]:
-    """The addresses of all registered nodes but one."""
+    """Return the addresses of all registered nodes except ``uuid``."""
     return {address for other, addresses in addresses_by_uuid(state).items() if other != uuid for address in addresses}
 
 
 def holder(state: MetaState, address: str, uuid: str) -> str:
-    """The registered node with an address that is not the node ``uuid``, as a phrase; empty where there is none."""
+    """Describe the node other than ``uuid`` that is registered at ``address``, or return "" if there is none."""
     for role, nodes in state.nodes_by_role.items():
         for node in nodes:
             if node.uuid != uuid and address in (node.tcp_addr, node.http_addr):
@@ -82,7 +82,7 @@ def holder(state: MetaState, address: str, uuid: str) -> str:
 
 
 def refuse_taken(state: MetaState, change: AddressChange) -> None:
-    """Refuse the address of another member. Raises MembershipRefused."""
+    """Raise MembershipRefused if the new address belongs to another member."""
     if found := holder(state, change.address, change.uuid):
         raise MembershipRefused(
             f"{change.address} is the address of {found}: two nodes cannot exchange their addresses. Start this node "
@@ -91,7 +91,7 @@ def refuse_taken(state: MetaState, change: AddressChange) -> None:
 
 
 async def refuse_copy(peers: PeerClient, change: AddressChange, former: str) -> None:
-    """Refuse a second process with the identity of one that runs. Raises MembershipRefused."""
+    """Raise MembershipRefused if a process with the same identity still runs at the previous address."""
     try:
         answer = await hello(peers, former, cluster_id="")
     except DSDBError:
@@ -105,9 +105,9 @@ async def refuse_copy(peers: PeerClient, change: AddressChange, former: str) -> 
 
 
 async def refuse_second_process(node: LocalNode, known_at: Collection[str]) -> None:
-    """Refuse to run beside a process with this node's identity that the cluster knows elsewhere. Raises IdentityError.
+    """Raise IdentityError if another process with this node's identity runs at an address in ``known_at``.
 
-    ``known_at``: where others know this node, by its identity.
+    ``known_at`` holds the addresses that peers have for this node.
     """
     assert node.identity is not None
     own = node.addresses.tcp

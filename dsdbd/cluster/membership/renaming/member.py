@@ -1,4 +1,4 @@
-"""Changes the vote of a running member whose address has changed, and tells the others where it is."""
+"""Moves a running member's Raft voter to its new address and announces that address to peers."""
 
 from __future__ import annotations
 
@@ -30,17 +30,17 @@ _LONGEST_PAUSE_S = 1.0
 
 
 class Renaming:
-    """Has the cluster know this node, while it runs, by the addresses and roles that it was started with."""
+    """Updates the cluster with the addresses and roles that this node was started with."""
 
     def __init__(self, node: LocalNode, own_vote: OwnVote, bootstrap: Bootstrap) -> None:
         self._node = node
         self._own_vote = own_vote
         self._bootstrap = bootstrap
         self._reason = "no other member has answered yet"
-        """Why the vote still belongs to the former address."""
+        """The reason why the node still votes under its previous address."""
 
     async def run(self) -> None:
-        """Return when the registrations, the vote and all other members have the address of this node."""
+        """Run until the registrations, the Raft configuration and all peers use this node's current address."""
         node = self._node
         assert node.identity is not None
         names = addresses_by_uuid(node.metadata.state).get(node.uuid, set())
@@ -53,7 +53,7 @@ class Renaming:
                 group.create_task(self._change_vote())
 
     async def _tell(self, change: AddressChange) -> None:
-        """Tell the others again and again, until the metadata of each have the new address."""
+        """Repeat the announcement until the metadata on every peer has the new address."""
         node, pause_s = self._node, _FIRST_PAUSE_S
         knowing: set[str] = set()
         while True:
@@ -74,7 +74,7 @@ class Renaming:
 
     @property
     def _vote(self) -> str:
-        """The address to which the vote of this node belongs."""
+        """The address under which this node votes."""
         assert self._node.identity is not None
         return self._node.identity.tcp_addr
 
@@ -82,7 +82,7 @@ class Renaming:
         return self._node.metadata.raft is not None and self._vote != self._node.addresses.tcp
 
     def _problems(self) -> list[str]:
-        """A sentence while the cluster is not done with the new address."""
+        """Return a health warning while this node still votes under its previous address."""
         if not self._has_former_vote():
             return []
         return [f"this node's vote still belongs to its former address {self._vote}: {self._reason}"]
@@ -100,7 +100,7 @@ class Renaming:
                 pause_s = min(pause_s * 1.5, _LONGEST_PAUSE_S)
 
     async def _change_vote_once(self, raft: RaftNode) -> None:
-        """Give up the vote of the former address and get one for the new address. Raises DSDBError."""
+        """Replace the voter at the previous address with a voter at the new address. Raises DSDBError."""
         node = self._node
         assert node.identity is not None
         if raft.status().role == "leader":
@@ -113,7 +113,7 @@ class Renaming:
         log.warning("node address changed", address=self._vote, former=former)
 
     async def _hand_over(self, raft: RaftNode) -> None:
-        """Let a node lead that can change this one's vote; others that need the same of this one come first."""
+        """Transfer leadership so that another node can move this voter, once no peer is waiting to be moved."""
         peers = self._node.peers
         waiting = [
             one.address for one in raft.status().peers if one.connected and peers.current(one.address) != one.address
@@ -126,7 +126,7 @@ class Renaming:
             raise Unavailable(f"no other node can lead ({error.reason.lower()})") from error
 
     async def _end_vote(self) -> PrepareAnswer:
-        """Ask the leader, through any member, to end the vote of the former address. Raises DSDBError."""
+        """Ask the leader, through any member, to remove the voter at the previous address. Raises DSDBError."""
         node = self._node
         addresses = node.addresses
         request = JoinRequest(

@@ -1,4 +1,4 @@
-"""Registers addresses, roles and zone of a member where the metadata have others than it was started with."""
+"""Updates a member's registered addresses, roles and zone to match its configuration."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _LONGEST_PAUSE_S = 1.0
 
 
 def outdated(state: MetaState, node: LocalNode) -> list[Registration]:
-    """The commands that correct registrations of this node with outdated addresses."""
+    """Return the commands that update this node's registrations to its current addresses."""
     addresses = node.addresses
     registered: dict[Role, Registration] = {
         Role.META: CreateMetaNode(node.uuid, addresses.meta_http, addresses.tcp),
@@ -35,7 +35,7 @@ def outdated(state: MetaState, node: LocalNode) -> list[Registration]:
         wanted
         for role, wanted in registered.items()
         for one in state.nodes_by_role[role]
-        # A meta role that was switched off has no address of its own; its registration ends soon.
+        # A disabled meta role has no address, and its registration will be removed soon.
         if wanted.http_addr
         and one.uuid == node.uuid
         and (one.http_addr, one.tcp_addr) != (wanted.http_addr, wanted.tcp_addr)
@@ -43,12 +43,12 @@ def outdated(state: MetaState, node: LocalNode) -> list[Registration]:
 
 
 def has_other_zone(state: MetaState, node: LocalNode) -> bool:
-    """Whether this node is registered with another zone than its configuration says."""
+    """Return True if this node's registered zone differs from its configured zone."""
     return any(one.zone != node.config.cluster.zone for one in state.nodes if one.uuid == node.uuid)
 
 
 async def register_changes(node: LocalNode) -> None:
-    """Register addresses, roles and zone that changed since the last start; retries until the cluster has them."""
+    """Register the addresses, roles and zone that changed since the last startup, retrying until done."""
     said, pause_s = "", _FIRST_PAUSE_S
     while True:
         try:
@@ -62,7 +62,7 @@ async def register_changes(node: LocalNode) -> None:
             await _follow_registration(node)
             while has_other_zone(node.metadata.state, node):
                 if node.metadata.state.feature_level < 2:
-                    # Nodes of an earlier version are left: an upgrade is under way.
+                    # A rolling upgrade is in progress, and some nodes still run an earlier version.
                     await asyncio.sleep(1.0)
                     continue
                 await node.metadata.propose(SetZone(node.uuid, node.config.cluster.zone))
@@ -71,7 +71,7 @@ async def register_changes(node: LocalNode) -> None:
             node.fail(error)
             return
         except MetaRefused as error:
-            # Such as an address that another node has, or a role that this one lost: the cluster goes on as before.
+            # For example, the address is taken or the role was dropped. The registration remains unchanged.
             log.error("cluster refused changed addresses or roles", reason=error.message)
             return
         except DSDBError as error:
@@ -85,7 +85,7 @@ async def register_changes(node: LocalNode) -> None:
 
 
 async def _follow_registration(node: LocalNode) -> None:
-    """Note the new address of a node without a vote: nothing else belongs to the former one."""
+    """Store the new address of a non-voter, which has no Raft state tied to the previous address."""
     assert node.identity is not None
     if node.metadata.raft is None and node.identity.tcp_addr != node.addresses.tcp:
         former = node.identity
@@ -94,7 +94,7 @@ async def _follow_registration(node: LocalNode) -> None:
 
 
 async def take_data_role(node: LocalNode) -> None:
-    """Become a data node: a member whose configuration says so now. Raises MetaRefused for one that was dropped."""
+    """Register this member as a data node. Raises MetaRefused if its data role was dropped."""
     assert node.identity is not None
     result = await node.metadata.propose(CreateDataNode(node.uuid, node.addresses.data_http, node.addresses.tcp))
     assert isinstance(result.value, NodeRegistered)

@@ -1,4 +1,4 @@
-"""Decides at the start of a node what another name, address or port than before means, and who has to agree."""
+"""Handles a changed host name, address or port at startup, before the node's services run."""
 
 from __future__ import annotations
 
@@ -30,19 +30,19 @@ log = structlog.get_logger("formation")
 
 
 def votes_alone(identity: Identity, stored: StoredMetadata) -> bool:
-    """Whether no other node votes, so that this one can change its vote by itself."""
+    """Return True if this node is the only voter and can therefore change its Raft address offline."""
     names = {identity.tcp_addr, *(identity.voters if is_being_renamed(identity) else ())}
     founded = identity.phase is Phase.FOUNDING or (identity.meta_id is not None and not identity.follows)
     return founded and identity.phase is not Phase.JOINING and len(stored.voters) <= 1 and stored.voters <= names
 
 
 def is_alone(identity: Identity, stored: StoredMetadata) -> bool:
-    """Whether a node is its whole cluster: nobody else votes or is registered."""
+    """Return True if no other node is a voter or is registered in the cluster."""
     return votes_alone(identity, stored) and not addresses_of_others(stored.state, identity.uuid)
 
 
 def read_alone(identity: Identity, meta_dir: Path) -> bool:
-    """The same for a stopped node, by its metadata directory. Raises StorageCorrupt."""
+    """Return True if a stopped node's metadata shows a single-node cluster. Raises StorageCorrupt."""
     return identity.phase is not Phase.JOINING and is_alone(identity, _read(meta_dir))
 
 
@@ -53,9 +53,10 @@ async def take_address(
     security: LinkSecurity,
     join: Sequence[str] = (),
 ) -> Identity:
-    """The identity of a node that starts at ``tcp_addr``; a vote that stays with its former address until later has it.
+    """Return the identity with which a node starts at ``tcp_addr``.
 
-    Raises IdentityError, StorageCorrupt.
+    The identity keeps the previous address if the voter can only be moved later. Raises IdentityError and
+    StorageCorrupt.
     """
     if identity.tcp_addr == tcp_addr and not is_being_renamed(identity):
         return identity
@@ -77,7 +78,7 @@ async def take_address(
     if votes_alone(identity, stored):
         with locked(meta_dir / "raft"):
             return await asyncio.to_thread(_rename, identity, tcp_addr, meta_dir)
-    # One that was stopped between its two votes may have got the second one.
+    # A node that stopped in the middle of an address change may already be a voter at the new address.
     return msgspec.structs.replace(identity, phase=Phase.MEMBER)
 
 
@@ -102,7 +103,7 @@ def _rename(identity: Identity, tcp_addr: str, meta_dir: Path) -> Identity:
 async def _introduce(
     identity: Identity, tcp_addr: str, state: MetaState, peers: PeerClient, join: Sequence[str]
 ) -> None:
-    """Tell the others where this node is going to be. Raises IdentityError where they refuse it."""
+    """Announce this node's new address to its peers. Raises IdentityError if they reject it."""
     change = AddressChange(identity.uuid, (identity.tcp_addr,), tcp_addr)
     others = addresses_of_others(state, identity.uuid)
     try:
