@@ -32,8 +32,8 @@ async def reach_index(node: LocalNode, index: int, timeout_s: float) -> None:
     metadata = node.metadata
     if not await metadata.wait_index(index, timeout_s):
         raise ShardUnavailable(
-            f"the metadata of data node {node.data_id} (index {metadata.state.index}) are older than those of who asks "
-            f"(index {index}); try again when it has caught up"
+            f"the metadata on data node {node.data_id} (index {metadata.state.index}) is older than on the "
+            f"requesting node (index {index}); try again when it has caught up"
         )
 
 
@@ -63,7 +63,7 @@ class MetadataCatchUp:
             return
         node = self._node
         if not node.is_member:
-            raise Unavailable(f"this node is no member of a cluster yet: {node.progress.waiting or 'starting'}")
+            raise Unavailable(f"this node is not a member of a cluster yet: {node.progress.waiting or 'starting'}")
         caught_up = await self._catch_up_metadata()
         if not self._knows_time:
             await self._detector.first_probes(_FIRST_PROBES_S)

@@ -90,9 +90,9 @@ class OwnVote:
         async with self._changing:
             node, raft = self._node, self._node.metadata.raft
             if recovered_ns < self._identity.recovered_ns:
-                raise MembershipRefused(f"{node.addresses.tcp} follows metadata that were recovered since")
+                raise MembershipRefused(f"{node.addresses.tcp} already follows metadata from a later recovery")
             if not node.config.meta.enabled or self._identity.meta_id is None:
-                raise MembershipRefused(f"{node.addresses.tcp} may not vote: [meta] enabled is false there")
+                raise MembershipRefused(f"{node.addresses.tcp} cannot vote: [meta] enabled is false on that node")
             if raft is not None and not raft.status().removed:
                 # A node that is changing its address is a learner already, and must now keep its log.
                 self._offered_s = time.monotonic()
@@ -266,7 +266,7 @@ class OwnVote:
         directory = self._node.config.meta.dir / "raft"
         if identity.phase is Phase.MEMBER and not (directory / "raft.journal").exists():
             raise StorageCorrupt(
-                f"the Raft journal in {directory} is gone, but this node is a meta node of cluster "
+                f"the Raft journal in {directory} is missing, but this node is a meta node of cluster "
                 f"{identity.cluster_id}. Restore the directory; if there is no copy, "
                 f"{replace_member(identity.meta_id, identity.data_id)}."
             )

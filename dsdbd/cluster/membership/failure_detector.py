@@ -78,7 +78,7 @@ class FailureDetector:
         self._on_version: list[Callable[[int], None]] = []
         node.statistics.register("detector", self.counters)
         node.health.register_warnings("network", self.link_problems)
-        node.health.register_warnings("clock", lambda: [f"{one}: set it right" for one in self.clock_problems()])
+        node.health.register_warnings("clock", lambda: [f"{one}: correct the clock" for one in self.clock_problems()])
 
     # --- queries
 
@@ -397,7 +397,7 @@ class FailureDetector:
             state.seen_s = max(state.seen_s, self._node.peers.answered_s.get(watched.address, 0.0))
             self._check_link(watched, now_s)
         if state.tick(now_s):
-            reason = state.reason or "it does not answer"
+            reason = state.reason or "it is unreachable"
             log.warning("node is down", address=watched.address, data_id=watched.data_id, reason=reason)
             self._node.peers.set_down(watched.address, reason)
             watched.downs += 1
@@ -485,12 +485,12 @@ class FailureDetector:
         except PeerUnreachable as error:
             state.failed(error.message, refused=error.refused)
         except TimeoutError:
-            state.failed(f"no answer within {time.monotonic() - began_s:.1f}s", refused=False)
+            state.failed(f"no response within {time.monotonic() - began_s:.1f}s", refused=False)
         except (DSDBError, msgspec.MsgspecError) as error:
             state.failed(str(error), refused=False)
         else:
             if answer.uuid != watched.uuid:
-                state.failed("another node answers at its address", refused=False)
+                state.failed("a different node responds at its address", refused=False)
                 return
             was_open, watched.serves, watched.settled = watched.serves, answer.serves, answer.settled
             watched.clear_index, watched.kept_for_s = answer.clear_index, answer.kept_for_s
@@ -536,8 +536,9 @@ class FailureDetector:
             # No peer that knew the higher generation was reachable at startup.
             self._node.fail(
                 StartError(
-                    f"{watched.address} has seen newer directories of this node: these are older copies, and "
-                    "nothing may be stored or read here. The next start says what to do"
+                    f"{watched.address} has seen a newer state of this node's directories: the current "
+                    "directories are older copies, so this node must not store or read data. Restart it for "
+                    "instructions"
                 )
             )
             marks.is_refuted = True

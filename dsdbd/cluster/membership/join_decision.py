@@ -90,13 +90,15 @@ def decide(me: Myself, answers: Mapping[str, Answer]) -> Decision:
     }
     if len(set(members.values())) > 1:
         listed = ", ".join(f"{address} belongs to cluster {cluster_id}" for address, cluster_id in members.items())
-        return Conflict(f"the join list leads to different clusters: {listed}. Name members of one cluster in -join.")
+        return Conflict(
+            f"the join list refers to different clusters: {listed}. List only members of one cluster in -join."
+        )
     if members:
         return Join(tuple(members), next(iter(members.values())))
     unasked = _unasked(me, answers)
     silent = _describe_silent(answers)
     if silent or unasked:
-        waiting = silent + [f"{address} (not asked yet)" for address in unasked]
+        waiting = silent + [f"{address} (not contacted yet)" for address in unasked]
         return Wait("waiting for " + ", ".join(waiting))
     others = {
         answer.uuid: answer for answer in answers.values() if isinstance(answer, Hello) and answer.uuid != me.uuid
@@ -104,15 +106,15 @@ def decide(me: Myself, answers: Mapping[str, Answer]) -> Decision:
     heard = frozenset(others) | {me.uuid}
     undecided = [other.address for other in others.values() if other.heard != heard]
     if undecided:
-        return Wait("waiting until " + ", ".join(sorted(undecided)) + " has heard the same nodes")
+        return Wait("waiting until " + ", ".join(sorted(undecided)) + " has discovered the same nodes")
     founders = [(other.address, other.uuid) for other in others.values() if other.can_found]
     founders += [(me.address, me.uuid)] if me.can_found else []
     if not founders:
-        return Wait("waiting for a node with the meta role: none of the listed nodes can found a cluster")
+        return Wait("waiting for a node with the meta role: none of the listed nodes can bootstrap a cluster")
     first = min(founders)
     if first == (me.address, me.uuid):
         return Found()
-    return Wait(f"waiting for {first[0]} to found the cluster")
+    return Wait(f"waiting for {first[0]} to bootstrap the cluster")
 
 
 def _describe_silent(answers: Mapping[str, Answer]) -> list[str]:

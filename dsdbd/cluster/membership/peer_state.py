@@ -138,7 +138,9 @@ def clock_problems(ahead_s: Mapping[str, float]) -> list[str]:
         same = [value for value in off.values() if value * sign > 0]
         if len(same) > 1 and 2 * len(same) > len(ahead_s):
             least = min(map(abs, same))
-            return [f"this node's clock is {least:.1f}s {words} that of {len(same)} of {len(ahead_s)} other nodes"]
+            return [
+                (f"this node's clock is {least:.1f}s {words} the clocks of {len(same)} of {len(ahead_s)} other nodes")
+            ]
     return [
         f"the clock of {name} is {abs(value):.1f}s {'ahead of' if value > 0 else 'behind'} this node's"
         for name, value in sorted(off.items())

@@ -101,9 +101,9 @@ class RemovalWatch:
         if answer.cluster_id and answer.cluster_id != node.cluster_id:
             node.refused_peers.note(
                 address,
-                f"belongs to cluster {answer.cluster_id}, this node to {node.cluster_id}; it was probably started "
-                "without its directories and without -join. Stop it and give it its directories back; if they are "
-                f"lost, drop it here, {MOVE_ASIDE}, and start it with -join",
+                f"belongs to cluster {answer.cluster_id}, but this node belongs to {node.cluster_id}; it was "
+                "probably started without its directories and without -join. Stop it and restore its "
+                f"directories; if they are lost, drop it from this cluster, {MOVE_ASIDE}, and start it with -join",
             )
             return False
         node.refused_peers.over(address)

@@ -54,10 +54,10 @@ class Voters:
         while True:
             if (moved := self._node.peers.current(address)) != address:
                 # The node is leaving this address, so the voter would never be used or removed.
-                raise Unavailable(f"{address} cannot get a vote: its node has moved to {moved}")
+                raise Unavailable(f"{address} cannot become a voter: the node has moved to {moved}")
             raft = self.led()
             if raft is None:
-                raise NoLeader("the lead moved to another node meanwhile; the newcomer asks again")
+                raise NoLeader("leadership moved to another node; the joining node will retry")
             if address in raft.status().voters:
                 return
             lag = raft.learner_lag(address)
@@ -67,7 +67,7 @@ class Voters:
                     await self._change(raft, address, add=True)
                 return
             if asyncio.get_running_loop().time() > deadline_s:
-                state = "is not connected" if lag is None else f"still misses {lag} entries"
+                state = "is not connected" if lag is None else f"is still {lag} entries behind"
                 raise Unavailable(f"{address} {state} after {CATCH_UP_S:g}s; it will be admitted when it has caught up")
             if lag is None:
                 # The learner dials the voters that it knows, and this node may have become a voter since.
@@ -79,7 +79,7 @@ class Voters:
         async with self._changing:
             raft = self.led()
             if raft is None:
-                raise NoLeader("the lead moved to another node meanwhile")
+                raise NoLeader("leadership moved to another node")
             if address in raft.status().voters:
                 await self._change(raft, address, add=False)
 

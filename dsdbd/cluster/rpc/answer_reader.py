@@ -62,7 +62,7 @@ class AnswerReader:
             end = data.find(_HEAD_END)
             if end < 0:
                 if len(data) > _MAX_HEAD_BYTES:
-                    raise BrokenAnswer("the answer is not HTTP")
+                    raise BrokenAnswer("the response is not HTTP")
                 self._rest = data
                 return None
             self._rest = b""
@@ -82,9 +82,9 @@ class AnswerReader:
             status = int(rest[:3])
             self._missing_bytes = 0 if status in _WITHOUT_BODY else int(headers.get("content-length", "0"))
         except ValueError:
-            raise BrokenAnswer("the answer is not HTTP") from None
+            raise BrokenAnswer("the response is not HTTP") from None
         if version != "HTTP/1.1" or self._missing_bytes < 0:
-            raise BrokenAnswer("the answer is not HTTP/1.1")
+            raise BrokenAnswer("the response is not HTTP/1.1")
         self._is_chunked = headers.get("transfer-encoding", "").lower() == "chunked"
         if self._missing_bytes > self._max_bytes:
             raise TooLongAnswer
@@ -94,7 +94,7 @@ class AnswerReader:
     def _read_plain(self, data: bytes) -> bool:
         """Consume bytes of a fixed-length body, and return True if the body is complete."""
         if len(data) > self._missing_bytes:
-            raise BrokenAnswer("the answer is longer than it says")
+            raise BrokenAnswer("the response is longer than its Content-Length")
         if data:
             self._parts.append(data)
         self._missing_bytes -= len(data)
@@ -118,7 +118,7 @@ class AnswerReader:
             if end < 0 or (is_last and len(data) < end + len(_HEAD_END)):
                 self._rest = data[at:]
                 if len(self._rest) > _MAX_SIZE_LINE_BYTES:
-                    raise BrokenAnswer("a chunk of the answer has no size")
+                    raise BrokenAnswer("a response chunk has no valid size")
                 return False
             if is_last:
                 return True
@@ -134,4 +134,4 @@ class AnswerReader:
         try:
             return int(line.partition(b";")[0], 16)
         except ValueError:
-            raise BrokenAnswer("a chunk of the answer has no size") from None
+            raise BrokenAnswer("a response chunk has no valid size") from None

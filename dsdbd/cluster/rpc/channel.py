@@ -152,8 +152,8 @@ class Channel:
         if self.lane in _WITH_BREAKER and not self.breaker.allows(time.monotonic()) and not last_resort:
             left_s = self.breaker.left_s(time.monotonic())
             raise PeerUnreachable(
-                f"{self.address} is not asked: its last {self.breaker.failures} answers failed; "
-                f"it is tried again in {left_s:.1f}s",
+                f"the circuit breaker for {self.address} is open: the last {self.breaker.failures} requests "
+                f"failed; retrying in {left_s:.1f}s",
                 sent=False,
             )
         return Request(self, timeout_s)
@@ -187,7 +187,8 @@ class Channel:
             return
         if self._waiting >= limits.MAX_PEER_REQUESTS_WAITING:
             raise PeerUnreachable(
-                f"{self._waiting} requests wait for {self.address} already; it answers too slowly", sent=False
+                f"{self._waiting} requests are already queued for {self.address}; the node is responding too slowly",
+                sent=False,
             )
         self._waiting += 1
         try:
@@ -242,4 +243,4 @@ class Request:
         try:
             await self._limit.__aexit__(kind, error, traceback)
         except TimeoutError:
-            raise PeerUnreachable(f"{self._channel.address} does not answer any more", sent=self._has_slot) from None
+            raise PeerUnreachable(f"{self._channel.address} is unreachable", sent=self._has_slot) from None

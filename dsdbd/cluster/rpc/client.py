@@ -72,7 +72,7 @@ def error_from_body(status: int, body: bytes, peer: str) -> DSDBError:
         decoded = decode_json(body, ErrorBody)
     except msgspec.MsgspecError:
         kind = UnknownRoute if status == 404 else Unavailable
-        return kind(f"{peer} answered status {status} without a reason; is it a DSDB node?")
+        return kind(f"{peer} returned status {status} without an error message; is it a DSDB node?")
     found = _by_code().get(decoded.code, Unavailable)
     if issubclass(found, errors.VersionBehind):
         return found(decoded.error, decoded.seen)

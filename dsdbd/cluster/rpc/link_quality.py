@@ -123,9 +123,9 @@ class LinkQuality:
         for age_s, least in ((WINDOW_S, LEAST_RESENT), (SOON_S, LEAST_RESENT_SOON)):
             resent, sent = self._lost_within(age_s)
             if resent >= least and resent >= RESENT_SHARE * sent:
-                return f"packets are lost on the way: {resent} of the last {sent} had to be sent again"
+                return f"packet loss: {resent} of the last {sent} packets were retransmitted"
         if self._late >= LATE_LEAST:
             return (
-                f"the way is slow: {self.rtt_s * 1e3:.0f} ms there and back, it used to be {self.usual_s * 1e3:.3g} ms"
+                f"high latency: the round-trip time is {self.rtt_s * 1e3:.0f} ms, up from {self.usual_s * 1e3:.3g} ms"
             )
         return ""

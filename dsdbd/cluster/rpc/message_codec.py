@@ -26,7 +26,7 @@ def decode_request(body: bytes, kind: type[_Message]) -> _Message:
     try:
         return decode_msgpack(body, kind)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise RequestError(f"the request cannot be decoded: {error}; run equal versions on all nodes") from error
+        raise RequestError(f"cannot decode the request: {error}; run the same version on all nodes") from error
 
 
 def decode_answer(body: bytes, kind: type[_Message], peer: str) -> _Message:
@@ -34,4 +34,6 @@ def decode_answer(body: bytes, kind: type[_Message], peer: str) -> _Message:
     try:
         return decode_msgpack(body, kind)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise ShardUnavailable(f"{peer} answers what cannot be decoded: {error}; run equal versions") from error
+        raise ShardUnavailable(
+            f"cannot decode the response from {peer}: {error}; run the same version on all nodes"
+        ) from error

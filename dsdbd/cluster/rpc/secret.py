@@ -83,7 +83,7 @@ def check_secret(secret: bytes, path: Path, mode: int) -> None:
     """Raise SecretError if the secret is too short, or if ``mode`` lets every user read its file."""
     if mode & 0o007:
         raise SecretError(
-            f"the cluster secret {path} can be read by every user of this machine; run: {hiding_command(path)}"
+            f"the cluster secret {path} is readable by every user on this host; run: {hiding_command(path)}"
         )
     if len(secret) < _MIN_BYTES:
         raise SecretError(f"the cluster secret {path} has {len(secret)} bytes; it needs at least {_MIN_BYTES}")
@@ -105,9 +105,9 @@ def odd_secret(configured: Path | None, meta_dir: Path) -> str:
         return ""  # random bytes
     if text == secret and not hidden:
         return ""
-    oddity = f"has a character that nobody sees, {hidden}," if hidden else "has a byte-order mark or is UTF-16"
+    oddity = f"contains an invisible character, {hidden}," if hidden else "has a byte-order mark or is UTF-16"
     return (
-        f"the cluster secret {path} {oddity} and differs from the same letters in plain text: save it as plain text "
+        f"the cluster secret {path} {oddity} and so differs from its plain-text form: save it as plain text "
         "(ASCII), or copy the file itself from a member"
     )
 
@@ -136,10 +136,11 @@ def resolve_secret(
         return b""
     if not on_loopback and not founds():
         line = '"secret": "…"' if cluster_file and cluster_file.suffix == ".json" else 'secret = "…"'
-        first = f"Write {line} into {cluster_file}, the same on every machine, or copy" if cluster_file else "Copy"
+        first = f"Add {line} to {cluster_file}, with the same value on every host, or copy" if cluster_file else "Copy"
         raise SecretError(
-            f"this node talks to others over the network but has no cluster secret. {first} {FILE_NAME} from the "
-            f"metadata directory of a member to {own} (mode 0600), or name it in [meta] cluster-secret-file."
+            f"this node communicates with other nodes over the network but has no cluster secret. {first} "
+            f"{FILE_NAME} from the metadata directory of a member to {own} (mode 0600), or set its path in [meta] "
+            "cluster-secret-file."
         )
     secret = secrets.token_hex(32).encode()
     store_secret(meta_dir, secret)

@@ -85,8 +85,8 @@ def refuse_taken(state: MetaState, change: AddressChange) -> None:
     """Raise MembershipRefused if the new address belongs to another member."""
     if found := holder(state, change.address, change.uuid):
         raise MembershipRefused(
-            f"{change.address} is the address of {found}: two nodes cannot exchange their addresses. Start this node "
-            f"as {' or '.join(change.former)} again, or first give the other one an address that is free"
+            f"{change.address} is the address of {found}: two nodes cannot swap addresses. Start this node as "
+            f"{' or '.join(change.former)} again, or first move the other node to an unused address"
         )
 
 
@@ -98,9 +98,9 @@ async def refuse_copy(peers: PeerClient, change: AddressChange, former: str) -> 
         return
     if answer.uuid == change.uuid and answer.tcp_addr == former:
         raise MembershipRefused(
-            f"the node {former} (uuid {change.uuid}) runs, and another one with its identity is configured as "
-            f"{change.address}: if that one has a copy of its directories, give it directories of its own; if the node "
-            "is to have the new address, stop it first"
+            f"node {former} (uuid {change.uuid}) is running, and a second node with the same identity is "
+            f"configured as {change.address}: if the second node uses a copy of the first node's directories, "
+            "give it separate directories; to move the first node to the new address, stop it first"
         )
 
 

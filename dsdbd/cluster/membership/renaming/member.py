@@ -36,7 +36,7 @@ class Renaming:
         self._node = node
         self._own_vote = own_vote
         self._bootstrap = bootstrap
-        self._reason = "no other member has answered yet"
+        self._reason = "no other member has responded yet"
         """The reason why the node still votes under its previous address."""
 
     async def run(self) -> None:
@@ -85,7 +85,7 @@ class Renaming:
         """Return a health warning while this node still votes under its previous address."""
         if not self._has_former_vote():
             return []
-        return [f"this node's vote still belongs to its former address {self._vote}: {self._reason}"]
+        return [f"this node still votes under its previous address {self._vote}: {self._reason}"]
 
     async def _change_vote(self) -> None:
         pause_s = _FIRST_PAUSE_S
@@ -119,11 +119,13 @@ class Renaming:
             one.address for one in raft.status().peers if one.connected and peers.current(one.address) != one.address
         ]
         if waiting:
-            raise Unavailable(f"this node leads, and first changes the votes of {', '.join(waiting)}")
+            raise Unavailable(
+                f"this node is the leader and must first update the voter addresses of {', '.join(waiting)}"
+            )
         try:
             await raft.transfer_leadership(_HAND_OVER_S)
         except NotCommitted as error:
-            raise Unavailable(f"no other node can lead ({error.reason.lower()})") from error
+            raise Unavailable(f"no other node can become leader ({error.reason.lower()})") from error
 
     async def _end_vote(self) -> PrepareAnswer:
         """Ask the leader, through any member, to remove the voter at the previous address. Raises DSDBError."""
@@ -134,7 +136,7 @@ class Renaming:
         )
         leader = node.metadata.leader()
         known = ([leader] if leader else []) + [*addresses_of_others(node.metadata.state, node.uuid), *node.join]
-        last: DSDBError = NoLeader("no other member is known; name some with -join")
+        last: DSDBError = NoLeader("no other member is known; specify members with -join")
         for address in dict.fromkeys(known):
             if address == addresses.tcp:
                 continue

@@ -63,14 +63,15 @@ async def take_address(
     stored = await asyncio.to_thread(_read, meta_dir)
     if identity.meta_id is None and identity.data_id is None and identity.phase is Phase.JOINING:
         raise IdentityError(
-            f"this node began to join its cluster as {identity.tcp_addr} and is configured as {tcp_addr} now: start it "
-            "as before until it has joined, then it can get another address"
+            f"this node started to join its cluster as {identity.tcp_addr} but is now configured as {tcp_addr}: "
+            "start it with the previous address, and change the address after it has joined"
         )
     if stored.voters and not votes_alone(identity, stored) and stored.state.feature_level < 2:
         raise IdentityError(
-            f"this node votes as {identity.tcp_addr} and is configured as {tcp_addr}, but its cluster had nodes of an "
-            f"older version when it stopped, which cannot change votes: start it as {identity.tcp_addr}, install this "
-            'version on all nodes, and change the address when "dsdb status" shows them'
+            f"this node votes as {identity.tcp_addr} but is configured as {tcp_addr}, and when it stopped, its "
+            "cluster had nodes of an older version that cannot change voter addresses: start it as "
+            f'{identity.tcp_addr}, install this version on all nodes, and change the address once "dsdb status" '
+            "shows that they are upgraded"
         )
     peers = PeerClient(security, lambda: (identity.cluster_id, identity.uuid), write_connections=1)
     peers.security.follow(stored.state.feature_level)
