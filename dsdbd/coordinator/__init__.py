@@ -1,19 +1,19 @@
-"""The coordinator: serves a request of a client by finding the owners of the shards, asking them, and answering.
+"""The coordinator, which serves a client request by sending it to the owners of the shards involved.
 
-Every node coordinates the requests that it gets; it need not own any shard. ``writes`` stores and deletes points,
-``reads`` answers SELECT, ``statements`` runs every other statement of InfluxQL, ``backup`` is the cluster's side of
+Every node coordinates the requests that it receives, even if it owns no shards. ``writes`` stores and deletes points,
+``reads`` executes SELECT, ``statements`` executes all other InfluxQL statements, and ``backup`` is the server side of
 backup and restore.
 
-A write: ``POST /write`` reaches ``writes.points_writer.PointsWriter.write``, which splits the points by shard;
-``writes.replica_writer.ReplicaWriter.store`` sends each part to the owners and answers when enough of them have
-confirmed.
+Writes: ``POST /write`` calls ``writes.points_writer.PointsWriter.write``, which splits the points by shard.
+``writes.replica_writer.ReplicaWriter.store`` sends each part to the shard's owners and returns when enough owners have
+acknowledged it.
 
-A SELECT: ``statements.executor.execute`` hands it to ``reads.select_executor.SelectExecutor.select``, which plans it;
-``reads.scatter_gather.ScatterGather.gather`` sends the plan to one owner of each shard, which
-``reads.replica_health.ReplicaHealth.preferred_owner`` chooses, and the parts are merged.
+Queries: ``statements.executor.execute`` passes a SELECT to ``reads.select_executor.SelectExecutor.select``, which plans
+it. ``reads.scatter_gather.ScatterGather.gather`` sends the plan to one owner of each shard, chosen with
+``reads.replica_health.ReplicaHealth.preferred_owners``, and the partial results are merged.
 
-A change of the metadata: ``statements.ddl.change`` proposes a command to the Raft leader; ``metadata_propagation``
-waits until the other nodes have applied it.
+Metadata changes: ``statements.ddl.change`` proposes a command to the Raft leader, and ``metadata_propagation`` waits
+until the other nodes have applied it.
 
-The docstrings of ``writes`` and ``reads`` have every step.
+The docstrings of ``writes`` and ``reads`` describe each step.
 """

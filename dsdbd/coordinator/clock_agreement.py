@@ -1,4 +1,4 @@
-"""Whether a node may trust its clock for actions that cannot be undone, such as deleting by time."""
+"""Decides whether a node's clock can be trusted for irreversible actions, such as deleting expired data."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ if TYPE_CHECKING:
 
 
 def clock_disagreement(detector: FailureDetector) -> str:
-    """Why no majority of the nodes agrees on the time; empty where one does, or where the node is alone."""
+    """Return the reason why no majority of nodes agrees on the time.
+
+    The result is empty if a majority agrees or the cluster has only one node.
+    """
     agreed = detector.agreed_time()
     if agreed is None:
         return "too few nodes answer to tell the time, and one clock alone may be wrong"
@@ -22,7 +25,10 @@ def clock_disagreement(detector: FailureDetector) -> str:
 
 
 def clock_problem(node: LocalNode, detector: FailureDetector, versions: VersionClock) -> str:
-    """The disagreement of the nodes; for a node that is alone, whether its clock was set a short while ago."""
+    """Return the reason why the clock cannot be trusted, or an empty string.
+
+    A single node distrusts its clock after a recent jump. A cluster requires a majority of its clocks to agree.
+    """
     if len(node.members) == 1 and versions.has_jumped():
         return (
             "less than ten minutes ago this machine's clock was set, or was more than a day from the last write when "

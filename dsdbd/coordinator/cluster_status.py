@@ -1,4 +1,4 @@
-"""The state of the whole cluster as one node sees it, for ``dsdb status``."""
+"""The cluster status as seen from one node, for ``dsdb status``."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class ClusterStatus:
         self._activity = activity
 
     def own(self, *, with_activity: bool = False) -> StatusAnswer:
-        """The state of this node, for another one that collects."""
+        """Return this node's status, for the node that is collecting the cluster status."""
         node = self._node
         raft = node.metadata.raft
         status = None if raft is None else raft.status()
@@ -80,9 +80,10 @@ class ClusterStatus:
         )
 
     async def whole(self, *, with_activity: bool = False) -> dict[str, Any]:
-        """The state of the whole cluster as this node sees it; waits at most a second for each other node.
+        """Return the cluster status as seen from this node, waiting at most one second for each peer.
 
-        ``with_activity``: each node has ``activity``, what it does now; None where it does not tell.
+        If ``with_activity`` is true, each node's entry includes its current ``activity``, or None if the node does not
+        report any.
         """
         node = self._node
         state, now_ns = node.metadata.state, node.clock.now_ns()
@@ -115,7 +116,7 @@ class ClusterStatus:
         problems += [check.message for check in node.health.failed() if not rows]
         down = {row["data_id"] for row in rows.values() if row["state"] == "down" and row["data_id"] is not None}
         shards = count_shards(state, down, {row["data_id"] for row in rows.values() if row["paused_s"]})
-        # Most others follow from nodes that are down.
+        # Unreachable nodes are listed first, because they cause most of the other problems.
         zones = shortages(state, full_nodes(node, self._detector))
         problems += [*authentication.problems(state), *backups.problems(state, now_ns)]
         problems = [*silent, *shards.problems(), *zones, *problems, *self._detector.protection_gaps()]
@@ -158,7 +159,7 @@ class ClusterStatus:
 
 
 def _broken_links(unreached: Iterable[tuple[str, str]], rows: Collection[dict[str, Any]]) -> list[str]:
-    """A problem for each node that another one does not reach, unless it is down for all nodes, or paused."""
+    """Return a message for each pair of nodes that cannot connect, ignoring nodes that are down or paused."""
     down = {row["tcp_addr"] for row in rows if row["state"] == "down" or row["paused_s"]}
     paused = {row["tcp_addr"] for row in rows if row["paused_s"]}
     return [
@@ -171,14 +172,14 @@ def _broken_links(unreached: Iterable[tuple[str, str]], rows: Collection[dict[st
 def _set_votes(
     answers: Iterable[StatusAnswer | str], rows: Iterable[dict[str, Any]], current: Callable[[str], str]
 ) -> int | None:
-    """Note who votes, and return how many voters may still go before the metadata cannot change.
+    """Mark the voters in ``rows``, and return how many more can fail without losing the Raft quorum.
 
-    None while no voter answers; negative where too many are gone.
+    The result is None if no voter responded, and negative if the quorum is already lost.
     """
     told = [one for one in answers if isinstance(one, StatusAnswer) and one.voters]
     if not told:
         return None
-    # A vote may still belong to a former address of its node.
+    # The Raft configuration may still list a voter under its previous address.
     voters, there = {current(one) for one in max(told, key=lambda one: one.commit_index).voters}, 0
     for row in rows:
         row["votes"] = row["tcp_addr"] in voters
@@ -187,7 +188,7 @@ def _set_votes(
 
 
 def _registered(state: MetaState, now_ns: int) -> dict[str, dict[str, Any]]:
-    """A row for each registered node, by uuid."""
+    """Return a status row for each registered node, keyed by UUID."""
     rows: dict[str, dict[str, Any]] = {}
     for meta in state.meta_nodes:
         row = rows.setdefault(meta.uuid, _row(meta.tcp_addr))
@@ -207,7 +208,10 @@ def _registered(state: MetaState, now_ns: int) -> dict[str, dict[str, Any]]:
 
 
 def _set_waiting(rows: Iterable[dict[str, Any]], kept_for: Iterable[Mapping[int, int]]) -> None:
-    """Note how much waits for each data node at all others; ``kept_for``: what each of them keeps."""
+    """Set each data node's ``waiting_bytes`` to the total size of the hints queued for it.
+
+    ``kept_for`` has one entry per responding node, which maps target node IDs to queued bytes.
+    """
     waiting = sum(map(Counter, kept_for), Counter[int]())
     for row in rows:
         if row["data_id"] is not None:
@@ -215,9 +219,12 @@ def _set_waiting(rows: Iterable[dict[str, Any]], kept_for: Iterable[Mapping[int,
 
 
 def set_clocks(rows: Collection[dict[str, Any]], ahead_s: Mapping[str, float]) -> None:
-    """Note how far each clock is ahead of most; ``ahead_s``: of this node's clock, by address, without this node."""
+    """Record in each row how far the node's clock is ahead of the cluster median.
+
+    ``ahead_s`` maps each peer's address to its clock offset relative to this node.
+    """
     known = {row["tcp_addr"]: ahead_s.get(row["tcp_addr"], 0.0) for row in rows if row["state"] == "up"}
-    # Between two halves this node's own clock decides.
+    # With an even number of nodes, use the value between the two medians that is closest to the local clock.
     middle_s = min(max(median_low(known.values()), 0.0), median_high(known.values())) if known else 0.0
     for row in rows:
         if row["tcp_addr"] in known:
@@ -225,7 +232,7 @@ def set_clocks(rows: Collection[dict[str, Any]], ahead_s: Mapping[str, float]) -
 
 
 def _answered(answer: StatusAnswer, newest: int, *, is_self: bool) -> dict[str, Any]:
-    """What the row of a node says that answers; ``newest``: index of the newest metadata that any node has."""
+    """Return the status fields of a reachable node. ``newest`` is the highest metadata index in the cluster."""
     return {
         "state": "up",
         # Version 0.2.0 reports itself as 0.1.0. Unlike the real 0.1.0, it reports whether it encrypts.
@@ -236,25 +243,25 @@ def _answered(answer: StatusAnswer, newest: int, *, is_self: bool) -> dict[str, 
         "kept_bytes": answer.kept_bytes,
         "copied_bytes": answer.copied_bytes,
         "encrypts": answer.encrypts,
-        # It has answered just now, whether or not the failure detector has probed it yet.
+        # The node has just responded, even if the failure detector has not probed it yet.
         "last_contact_s": None if is_self else 0.0,
     }
 
 
 def _distinct(problems: Collection[str]) -> list[str]:
-    """Each problem once, and without the node that tells it where it concerns the cluster."""
+    """Remove duplicate problems, including per-node reports of a problem that is also listed cluster-wide."""
     return [one for one in dict.fromkeys(problems) if one.partition(": ")[2] not in problems]
 
 
 def _silence(row: Mapping[str, Any], reason: str) -> str:
-    """The problem of a node that does not answer."""
+    """Return the problem message for an unreachable node."""
     number = row["data_id"] or row["meta_id"]
     end = f"dsdb node replace {number} NEW" if number else f"dsdb node remove {row['query_id']}"
     return f"{row['tcp_addr']} does not answer: {reason}; start it, or if it is lost: {end}"
 
 
 def _pause(row: Mapping[str, Any]) -> str:
-    """The notice about a paused node."""
+    """Return the notice for a paused node."""
     now = "and does not answer" if row["state"] == "down" else "and gets no new shards"
     return (
         f"{row['tcp_addr']} is paused for another {time_left(row['paused_s'])} {now}; "
@@ -263,7 +270,7 @@ def _pause(row: Mapping[str, Any]) -> str:
 
 
 def _progress(answers: Collection[StatusAnswer]) -> dict[str, int | None]:
-    """The highest term and commit index; nodes without a vote answer 0, None where no other answered."""
+    """Return the highest Raft term and commit index, or None for each if only non-voters (which report 0) responded."""
     return {
         "term": max((answer.term for answer in answers), default=0) or None,
         "commit_index": max((answer.commit_index for answer in answers), default=0) or None,
@@ -308,7 +315,7 @@ def _numbers(shards: ShardCounts) -> dict[str, int]:
 
 
 def _moves(state: MetaState, rows: Iterable[dict[str, Any]]) -> dict[str, Any]:
-    """Replicas under way and the bytes copied so far, those to be made or removed next, and data nodes that drain."""
+    """Summarize shard movement: running transfers, bytes copied, missing and surplus replicas, draining nodes."""
     missing, surplus = unassigned_copies(state)
     return {
         "copies": sum(len(place.shard.incoming) for place in lookups.stored_shards(state)),
@@ -320,7 +327,7 @@ def _moves(state: MetaState, rows: Iterable[dict[str, Any]]) -> dict[str, Any]:
 
 
 def unassigned_copies(state: MetaState) -> tuple[int, int]:
-    """How many replicas are still to be assigned and how many to be removed, for the replication factors of now."""
+    """Return how many replicas must still be assigned and removed to match the current replication factors."""
     missing = surplus = 0
     most = len(state.data_nodes)
     for place in lookups.all_shards(state):

@@ -1,6 +1,6 @@
-"""Health checks of the cluster around this node, and whether a load balancer should send requests here.
+"""Cluster health checks, and the readiness check that load balancers use for this node.
 
-Each component registers its own checks in ``LocalNode.health``; those of the cluster as a whole are here.
+Each component registers its own checks in ``LocalNode.health``. This module contains the cluster-wide checks.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ if TYPE_CHECKING:
     from dsdbd.meta.state.meta_state import MetaState
 
 ABOUT_OTHERS = frozenset(("peers", "partition", "shards", "authentication", "backup", "machines", "tls"))
-"""Names of checks about other nodes; the status of the whole cluster finds these problems by itself."""
+"""The checks that concern other nodes. The cluster status omits them because it detects those problems itself."""
 
 
 class ShardCounts(NamedTuple):
-    """Live shards of a cluster, given the data nodes that are down.
+    """Availability counts for the live shards of a cluster, given the data nodes that are down.
 
-    ``unavailable``: ids of shards without an owner that answers. ``under_replicated``: ids of shards with fewer such
-    owners than the policy asks for. ``unwritable``: IDs of other shards that have too few reachable owners for the
-    retention policy's consistency level, because owners are paused.
+    ``unavailable`` lists the IDs of shards with no reachable owner. ``under_replicated`` lists shards with fewer
+    reachable owners than the replication factor. ``unwritable`` lists any other shards that have too few reachable
+    owners for the retention policy's consistency level, because owners are paused.
     """
 
     groups: int
@@ -43,11 +43,14 @@ class ShardCounts(NamedTuple):
     unwritable: Sequence[int] = ()
 
     def to_spare(self) -> dict[str, int | None]:
-        """How many more data nodes may go before a shard can no longer be read, or written; None without shards."""
+        """Return how many more data nodes can fail with all shards still readable, and with all still writable.
+
+        Both values are None if there are no shards.
+        """
         return {"reads": self.reads_to_spare, "writes": self.writes_to_spare}
 
     def problems(self) -> list[str]:
-        """The problems as sentences for administrators."""
+        """Return a message for administrators about each kind of shard problem."""
         found = []
         if self.unavailable:
             found.append(f"{_have(self.unavailable)} no owner that answers: {shard_list(self.unavailable)}")
@@ -67,7 +70,10 @@ def _have(shards: Sequence[int]) -> str:
 
 
 def count_shards(state: MetaState, down: Collection[int], paused: Collection[int] = ()) -> ShardCounts:
-    """Count the shards; a copy on a ``paused`` node is not missed. Pure; a pass over all shards."""
+    """Count shards by availability. A replica on a ``paused`` node does not count as missing.
+
+    This function has no side effects and iterates over all shards.
+    """
     groups, total = set(), 0
     unavailable: list[int] = []
     under_replicated: list[int] = []
@@ -96,12 +102,15 @@ def count_shards(state: MetaState, down: Collection[int], paused: Collection[int
 
 
 def _needed(consistency: str | None, owners: int) -> int:
-    """How many owners a write needs that names no level; of two, another node stands in for one that is away."""
+    """Return how many owners must be reachable for a write at the retention policy's default consistency level.
+
+    At quorum with two owners, one is enough, because another node stands in for the unreachable owner.
+    """
     return {"all": owners, "quorum": owners // 2 + 1 if owners > 2 else 1}.get(consistency or "", 1)
 
 
 class HealthChecks:
-    """Checks the cluster as far as this node can use it."""
+    """Checks the health of the cluster from this node's point of view."""
 
     def __init__(
         self, node: LocalNode, storage: LocalStore, detector: FailureDetector, cluster_files: ClusterFiles
@@ -135,7 +144,7 @@ class HealthChecks:
             yield Check("refused", WARN, f"{peer}: {reason}")
 
     def _about_others(self) -> Iterator[Check]:
-        """Nodes that do not answer, and the shards that suffer from it."""
+        """Yield warnings about unreachable nodes and the shards that they affect."""
         silent = self._detector.down_reasons()
         if not silent:
             return
@@ -155,7 +164,7 @@ class HealthChecks:
             yield Check("shards", WARN, problem)
 
     def no_leader(self) -> str:
-        """The sentence that says which meta nodes are missing."""
+        """Return a message that explains why there is no Raft leader and lists any unreachable meta nodes."""
         raft = self._node.metadata.raft
         if raft is None:
             return "no meta node answers with a leader; metadata cannot change, stored points are served"
@@ -172,7 +181,10 @@ class HealthChecks:
         return f"{sentence}; start the missing ones or mend the network: {', '.join(missing)}"
 
     def why_not_ready(self, purpose: str) -> str:
-        """Why no requests should be sent here; empty when they should. ``purpose`` is ``write`` or ``query``."""
+        """Return the reason why this node is not ready for requests, or an empty string if it is ready.
+
+        ``purpose`` is ``write`` or ``query``.
+        """
         node = self._node
         if not node.is_member:
             return node.progress.waiting

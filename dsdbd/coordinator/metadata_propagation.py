@@ -1,7 +1,7 @@
-"""Waits until the other nodes have applied a change of the metadata, before a client is told that it is done.
+"""Waits until the other nodes have applied a metadata change before the change is acknowledged to the client.
 
-A node that is a moment behind answers without an error and without the points: it leaves out shards that it does not
-know yet, and reads the policy that was the default before.
+A node with slightly stale metadata silently returns incomplete results: it skips shards that it does not know about
+yet, and reads from the previous default retention policy.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("metadata")
 _TIMEOUT_S = 1.0
-"""Nodes apply a change within milliseconds; a client does not wait longer for one that does not."""
+"""The maximum time that a client waits for a lagging node. Nodes normally apply a change within milliseconds."""
 
 
 async def propagate_metadata(node: LocalNode, detector: FailureDetector) -> None:
-    """Wait until every other node that is up has this node's metadata, at most a second; raises nothing."""
+    """Wait up to one second for every reachable peer to catch up with this node's metadata. Never raises."""
     state = node.metadata.state
     others = {member.tcp_addr for member in state.nodes} - {node.addresses.tcp, *detector.down_reasons()}
-    # A read of no shard: a node answers it as soon as its metadata are as new as those of the coordinator.
+    # Send a read of zero shards. A peer responds as soon as it has reached the coordinator's metadata index.
     body = encode(ReadRequest("schema", "", "", [], metadata_index=state.index))
 
     async def confirm(address: str) -> None:
@@ -38,14 +38,14 @@ async def propagate_metadata(node: LocalNode, detector: FailureDetector) -> None
             async with asyncio.timeout(_TIMEOUT_S):
                 await node.peers.call(address, "POST", "/internal/read", body, timeout_s=_TIMEOUT_S)
         except (DSDBError, TimeoutError) as error:
-            # A node that stores no points refuses the read, after it has waited.
+            # A node without storage rejects the read, but only after it has waited for the metadata.
             log.debug("newest metadata not confirmed by a node", address=address, reason=str(error))
 
     await asyncio.gather(*map(confirm, others))
 
 
 class PropagatedShards:
-    """The shards that all other nodes know, as far as one coordinator can tell; use it on the event loop."""
+    """Tracks the shards whose metadata this coordinator has propagated to its peers. Used on the event loop."""
 
     def __init__(self, node: LocalNode, detector: FailureDetector) -> None:
         self._node = node
@@ -54,19 +54,19 @@ class PropagatedShards:
         self._lock = asyncio.Lock()
 
     def has_all(self, shards: Collection[int]) -> bool:
-        """Return whether the other nodes know all of these shards."""
+        """Return True if all the given shards have been propagated to the other nodes."""
         return self._shards.issuperset(shards)
 
     async def propagate(self, shards: Collection[int]) -> None:
-        """Wait until the other nodes know these shards; returns at once where they do."""
+        """Wait until the other nodes know about the given shards. Returns immediately if they already do."""
         if self._shards.issuperset(shards):
             return
         async with self._lock:
-            # Many writes begin a shard together, and the first one waits for all of them.
+            # Many writes reach a new shard at the same time. Only the first one has to propagate the metadata.
             if not self._shards.issuperset(shards):
                 await propagate_metadata(self._node, self._detector)
                 self._shards.update(shards)
 
     def retain(self, live: Collection[int]) -> None:
-        """Forget all shards but the live ones."""
+        """Forget all shards that are not in ``live``."""
         self._shards.intersection_update(live)

@@ -1,4 +1,4 @@
-"""Warns where strangers may use the API of a node or log in as others: in the log and in ``dsdb status``."""
+"""Warnings about unauthenticated or weakly protected API access, for the daemon log and ``dsdb status``."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ _MIN_SECRET_BYTES = 16
 
 
 def notices(config: Config, state: MetaState) -> Iterator[str]:
-    """Warnings for administrators, not for /health: who has full access without a login, and how to end it."""
+    """Yield warnings about insecure access to this node, each with a remedy. They are not shown in /health."""
     http = config.http
     is_open = not (http.auth_enabled or state.authentication.required)
     sql = pgsql_address(config)
-    # Without a host of its own it is where the API is, which is told below.
+    # A SQL listener without an explicit host binds to the HTTP API's host, which the warning below covers.
     if is_open and sql is not None and (sql.has_own_host or not http.enabled) and _beyond_loopback(("", sql.address)):
         port = split_address(sql.address)[1]
         yield (
@@ -38,12 +38,12 @@ def notices(config: Config, state: MetaState) -> Iterator[str]:
             "[http] shared-secret is short: who has a token can find it out, and log in as anybody. Take one that "
             "'openssl rand -hex 32' prints"
         )
-    # Without a host of its own an address is where the API is.
+    # An address without an explicit host binds to the HTTP API's host.
     further = {one.setting: one.address for one in further_addresses(config) if one.has_own_host}
     open_to_all = _beyond_loopback(("[http] bind-address", http.bind_address), *further.items())
     where = " and ".join(open_to_all.values())
     if where and is_open:
-        # The package's own line, with 127.0.0.1, yields to a cluster file; a line with localhost never does.
+        # A cluster file overrides the packaged setting, which uses 127.0.0.1, but never a setting that uses localhost.
         host = "127.0.0.1" if config.cluster_file is None else "localhost"
         closed = " and ".join(f'{key} = "{host}:{split_address(one)[1]}"' for key, one in open_to_all.items())
         if config.cluster_file is not None:
@@ -61,5 +61,5 @@ def notices(config: Config, state: MetaState) -> Iterator[str]:
 
 @functools.lru_cache(maxsize=8)
 def _beyond_loopback(*addresses: tuple[str, str]) -> dict[str, str]:
-    """The addresses that other machines reach, by setting; cached, because resolving names may take long."""
+    """Return the non-loopback addresses, keyed by setting. Cached because name resolution can be slow."""
     return {setting: one for setting, one in addresses if not is_loopback(split_address(one)[0])}

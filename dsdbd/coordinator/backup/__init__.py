@@ -1,6 +1,6 @@
-"""The cluster's side of backup and restore; the programs that use it are in ``dsdb_tools.backup``.
+"""The server side of backup and restore. The client commands are in ``dsdb_tools.backup``.
 
-``snapshot`` lists and streams the files of one good replica of each shard, ``manifest`` describes them, ``restore``
-creates what is missing (``restore_plan``) and writes the rows. Restored rows take the ordinary write path with the
-versions they had.
+``snapshot`` lists and streams the files of one up-to-date replica of each shard, and ``manifest`` describes those
+files. ``restore`` creates the missing metadata (planned by ``restore_plan``) and writes the rows. Restored rows use the
+normal write path and keep their original versions.
 """

@@ -1,6 +1,7 @@
-"""The manifest of a backup: metadata of the cluster, its shards, their files. Pure; docs/format/backup.md explains it.
+"""The backup manifest, which lists the cluster metadata, the shards and their files.
 
-The daemon answers with ``Contents`` and ``OpenedShard``, the tool writes a ``Manifest``; all are JSON.
+The daemon responds with ``Contents`` and ``OpenedShard``, and the backup tool writes a ``Manifest``. All three are
+encoded as JSON, as specified in docs/format/backup.md. This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -24,16 +25,16 @@ if TYPE_CHECKING:
     from dsdbd.model.digest import Grid
 
     Digests = dict[str, str]
-    """Measurement to the sum of its cells' digests as 16 hexadecimal digits."""
+    """Maps each measurement to the sum of its cell digests, as 16 hexadecimal digits."""
 
 FORMAT = 1
-"""Number in every manifest; a manifest with another one is refused."""
+"""The manifest format version. A manifest with any other version is rejected."""
 _MASK = (1 << 64) - 1
 _T = TypeVar("_T")
 
 
 class Subscription(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The destinations that get copies of a policy's accepted points."""
+    """A subscription: the destinations to which writes to a retention policy are forwarded."""
 
     name: str
     mode: SubscriptionMode
@@ -41,7 +42,10 @@ class Subscription(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Policy(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """A retention policy; ``fields`` maps measurements to the types of their fields. Durations in ns, 0 = for ever."""
+    """A retention policy in a backup.
+
+    ``fields`` maps each measurement to its field types. Durations are in nanoseconds, and 0 means infinite.
+    """
 
     name: str
     duration_ns: int
@@ -52,11 +56,11 @@ class Policy(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defau
     fields: dict[str, dict[str, FieldType]] = {}
     subscriptions: list[Subscription] = []
     consistency: str | None = None
-    """Left out where there is none: the first release refuses fields that it does not know."""
+    """Omitted from the JSON if unset, because the first release rejects unknown fields."""
 
 
 class ContinuousQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A continuous query; ``query`` is its whole text, ``last_run_ns`` the end of its last run."""
+    """A continuous query. ``query`` is the full statement, and ``last_run_ns`` is the end of its last run."""
 
     name: str
     query: str
@@ -64,7 +68,7 @@ class ContinuousQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class DatabaseEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A database with its policies and continuous queries, in order of creation."""
+    """A database with its retention policies and continuous queries, in order of creation."""
 
     name: str
     policies: list[Policy]
@@ -72,7 +76,7 @@ class DatabaseEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class UserEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A user with the hash of the password, and privileges by database."""
+    """A user with a password hash and per-database privileges."""
 
     name: str
     hash: str
@@ -81,7 +85,7 @@ class UserEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ShardEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A shard: the times ``start_ns`` <= t < ``end_ns`` of some series of a policy."""
+    """A shard, which holds a subset of a retention policy's series for ``start_ns`` <= time < ``end_ns``."""
 
     id: int
     database: str
@@ -91,7 +95,7 @@ class ShardEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Scope(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The part of a cluster to back up or restore: everything, a database, one of its policies, one shard."""
+    """The data to back up or restore: the whole cluster, a database, a retention policy or a shard."""
 
     database: str = ""
     retention: str = ""
@@ -99,7 +103,7 @@ class Scope(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Contents(msgspec.Struct, frozen=True):
-    """The databases, users and shards that a backup can copy, and the cluster they are in."""
+    """The databases, users and shards that are available for backup, with the ID of their cluster."""
 
     cluster_id: str
     version: str
@@ -110,18 +114,18 @@ class Contents(msgspec.Struct, frozen=True):
     max_shard_id: int | None = None
     """None in the response of a node up to version 0.2.0."""
     skipped_shard_ids: list[tuple[int, int]] = []
-    """The ranges of IDs that `dsdbd recover` left out, each with an exclusive end."""
+    """The shard ID ranges that `dsdbd recover` skipped, each with an exclusive end."""
     stored_names: dict[int, tuple[str, str]] = {}
     """The database and retention policy names on disk, for the shards that UNDROP … AS has renamed."""
 
     def never_knew(self, shard_id: int) -> bool:
-        """Return whether a shard is missing from the metadata for another reason than a drop."""
+        """Return True if the metadata never contained this shard ID, so its absence is not due to a drop."""
         is_newer = self.max_shard_id is not None and shard_id > self.max_shard_id
         return is_newer or any(first <= shard_id < end for first, end in self.skipped_shard_ids)
 
 
 class ListedFile(msgspec.Struct, frozen=True):
-    """One segment file at an owner. ``modified_ns``: when it was written there."""
+    """A segment file on a shard owner. ``modified_ns`` is the time at which the owner wrote the file."""
 
     measurement: str
     name: str
@@ -131,10 +135,11 @@ class ListedFile(msgspec.Struct, frozen=True):
 
 
 class OpenedShard(msgspec.Struct, frozen=True):
-    """One owner's replica of a shard, whose files are kept while ``token`` is in use.
+    """A shard replica that is open for backup. Its files are retained while ``token`` is in use.
 
-    ``owner``: its number as a data node; ``uuid``: its own. ``clean``: it holds all points that a majority of the
-    owners held just before. ``digests``: of exactly the points in the files; None while points were being written.
+    ``owner`` and ``uuid`` are the data node ID and the UUID of the node that holds the replica. ``clean`` is True if
+    the replica has every point that a majority of the owners had just before it was opened. ``digests`` covers exactly
+    the points in the files, and is None if points were being written during the listing.
     """
 
     owner: int
@@ -147,10 +152,11 @@ class OpenedShard(msgspec.Struct, frozen=True):
 
 
 class FileRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A segment file of a backup. ``path``: below the directory of the backup; empty where it was not copied.
+    """The manifest entry for a segment file.
 
-    ``name``: at the owner. A file written before the time of ``-since`` is not copied. ``modified_ns``: when the owner
-    wrote it, Unix time; 0 where that is not known.
+    ``path`` is relative to the backup directory. It is empty if the file was not copied because it was written before
+    the ``-since`` time. ``name`` is the file name on the owner. ``modified_ns`` is the Unix time at which the owner
+    wrote the file, or 0 if unknown.
     """
 
     measurement: str
@@ -163,7 +169,7 @@ class FileRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ShardRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A shard of a backup, as of ``ShardEntry`` and ``OpenedShard``."""
+    """The manifest entry for a shard, which combines the fields of ``ShardEntry`` and ``OpenedShard``."""
 
     id: int
     database: str
@@ -176,16 +182,16 @@ class ShardRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     files: list[FileRecord]
     tombstones: msgspec.Raw
     digests: dict[str, str] | None
-    """Digests of the shard's points, files that were not copied included; None where they are not known."""
+    """The digests of all the shard's points, including points in files that were not copied; None if unknown."""
 
     @property
     def whole(self) -> bool:
-        """Whether every file is in the backup's directory."""
+        """True if all of the shard's files were copied to the backup directory."""
         return all(file.path for file in self.files)
 
 
 class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The file ``meta.NN`` of a backup."""
+    """The contents of a backup's ``meta.NN`` file."""
 
     format: int
     cluster_id: str
@@ -197,25 +203,25 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     users: list[UserEntry]
     shards: list[ShardRecord]
     stale: bool = False
-    """The metadata are those of one node, without asking whether a majority knew newer ones."""
+    """True if the metadata was read from one node without checking that a majority has no newer version."""
     sha256: str = ""
-    """Of the file that holds it, with an empty one; ``encode_manifest`` sets it."""
+    """The checksum of the manifest file, computed with this field empty. Set by ``encode_manifest``."""
 
 
 def encode_manifest(manifest: Manifest) -> bytes:
-    """The content of ``meta.NN``, which holds its own digest: that of all its bytes with an empty digest."""
+    """Return the contents of ``meta.NN``, including a checksum computed with the checksum field empty."""
     empty = msgspec.json.format(msgspec.json.encode(msgspec.structs.replace(manifest, sha256="")), indent=1) + b"\n"
     return _with_digest(empty, "", hashlib.sha256(empty).hexdigest())
 
 
 def _with_digest(data: bytes, before: str, after: str) -> bytes:
-    """A manifest with another digest of itself, which is its last key; those of its files come before it."""
+    """Replace the manifest's checksum, which is the last ``sha256`` key, after the file checksums."""
     begin, _, end = data.rpartition(f'"sha256": "{before}"'.encode())
     return begin + f'"sha256": "{after}"'.encode() + end
 
 
 def decode_manifest(data: bytes) -> Manifest:
-    """The manifest in ``data``. Raises CorruptData for other bytes, changed ones, or another format."""
+    """Decode a manifest. Raises CorruptData if it is malformed, was modified or has an unsupported format."""
     manifest = _parse_manifest(data)
     if manifest.sha256:
         found = hashlib.sha256(_with_digest(data, manifest.sha256, "")).hexdigest()
@@ -239,15 +245,15 @@ class _FormatOnly(msgspec.Struct):
 
 
 def number_of(name: str) -> int | None:
-    """The number of a manifest by its file name, ``meta.00`` and so on; None for other files."""
+    """Return the sequence number in a manifest file name such as ``meta.00``, or None for other names."""
     found = re.fullmatch(r"meta\.([0-9]{2,6})", name)
     return None if found is None else int(found[1])
 
 
 def describe(state: MetaState, scope: Scope, version: str, now_ns: int) -> Contents:
-    """The metadata and shards that a backup of ``scope`` holds. Raises NotFound, RequestError.
+    """Return the metadata and shards that a backup of ``scope`` contains.
 
-    Users belong to a backup of everything only.
+    Users are included only in a backup of the whole cluster. Raises NotFound or RequestError.
     """
     if scope.retention and not scope.database:
         raise RequestError("a retention policy is backed up with its database: name both")
@@ -312,18 +318,18 @@ def _user(user: User) -> UserEntry:
 
 
 def digest_text(total: int) -> str:
-    """A sum of digests as text."""
+    """Format a sum of digests as 16 hexadecimal digits."""
     return f"{total & _MASK:016x}"
 
 
 def grid_digests(grids: Mapping[str, Grid]) -> Digests:
-    """Digest of each measurement: the sum of its cells, which does not depend on how series and times are divided."""
+    """Return each measurement's digest: the sum of its grid cells, which is independent of the grid layout."""
     totals = {name: int(np.add.reduce(grid.cells, dtype=np.uint64)) for name, grid in grids.items()}
     return {name: digest_text(total) for name, total in totals.items() if total}
 
 
 def add_digests(parts: Iterable[Mapping[str, str]]) -> Digests:
-    """The digests of several shards together, without measurements that have no points left."""
+    """Return the combined digests of several shards, omitting measurements that have no points left."""
     total: dict[str, int] = {}
     for part in parts:
         for measurement, text in part.items():
@@ -332,12 +338,12 @@ def add_digests(parts: Iterable[Mapping[str, str]]) -> Digests:
 
 
 def differing(expected: Mapping[str, str], found: Mapping[str, str]) -> list[str]:
-    """Measurements whose digests are not the same, sorted."""
+    """Return the sorted names of the measurements whose digests differ."""
     return sorted(name for name in expected.keys() | found.keys() if expected.get(name) != found.get(name))
 
 
 def chosen_shards(manifest: Manifest, scope: Scope) -> list[ShardRecord]:
-    """The shards of a backup that belong to ``scope``. Raises NotFound."""
+    """Return the shards of a backup that are within ``scope``. Raises NotFound."""
     names = [database.name for database in manifest.databases]
     if scope.database and scope.database not in names:
         raise NotFound(f'the backup holds no database "{scope.database}"; it holds {", ".join(names) or "none"}')

@@ -1,7 +1,8 @@
-"""The cluster's side of a restore: creates missing metadata, stores rows with their old versions, compares.
+"""The server side of a restore: creates missing metadata, writes the rows and verifies the result.
 
-Rows take the ordinary write path, so this cluster's own shards and owners count, whatever the old one had. Because they
-keep their versions, a restore never wins against newer points or deletions, and repeating it changes nothing.
+Rows use the normal write path, so they are placed according to this cluster's shards and owners, regardless of the
+source cluster's layout. Rows keep their original versions, so a restore never overrides newer points or deletes, and is
+idempotent.
 """
 
 from __future__ import annotations
@@ -53,14 +54,17 @@ if TYPE_CHECKING:
 
 _TIMEOUT_S = 60.0
 _MOST_VERSION = 1 << 62
-"""Of the year 2116. Every later write of the cluster is newer than the restored rows, so that their versions must leave
-room; those of points written while a clock was some years ahead do."""
+"""The highest version accepted in a restore, which corresponds to the year 2116.
+
+Subsequent writes must have higher versions than the restored rows, so the limit leaves headroom. It still admits points
+that were written while a clock was several years ahead.
+"""
 _SHOWN_CONFLICTS = 20
 _compared_decoder = json_decoder(Compared)
 
 
 class Restore:
-    """Restores the metadata and rows that a client sends; one per node, used on the event loop."""
+    """Restores the metadata and rows that a client sends. Each node has one instance, used on the event loop."""
 
     def __init__(self, node: LocalNode, storage: LocalStore, writes: PointsWriter, source: BackupSource) -> None:
         self._node = node
@@ -69,10 +73,10 @@ class Restore:
         self._source = source
 
     async def prepare(self, wanted: Preparation) -> Prepared:
-        """Create databases, policies, field types and users where they are missing; existing ones stay as they are.
+        """Create missing databases, retention policies, field types and users, leaving existing ones unchanged.
 
-        Raises RequestError, FieldTypeConflict before anything is changed, MetaRefused, NoLeader, OutcomeUnknown. A
-        crash in the middle leaves a part, and the same request creates the rest.
+        Raises RequestError, FieldTypeConflict (before any change is made), MetaRefused, NoLeader or OutcomeUnknown. If
+        a crash interrupts the call, repeating the request creates the remaining objects.
         """
         await self._node.metadata.barrier(self._node.config.cluster.write_timeout_s)
         state = self._node.metadata.state
@@ -95,9 +99,9 @@ class Restore:
     async def store(
         self, database: str, policy: str, body: bytes, consistency: Consistency | None
     ) -> list[DroppedPoints]:
-        """Store the rows of an encoded batch, each with its own version; returns what was dropped and why.
+        """Write an encoded batch, preserving row versions, and return the dropped points with the reasons.
 
-        Raises RequestError and what a write raises.
+        Raises RequestError and any error that a write can raise.
         """
         batch = await self._decode(body)
         return await self._writes.restore(
@@ -105,9 +109,9 @@ class Restore:
         )
 
     async def compare(self, database: str, policy: str, body: bytes) -> Compared:
-        """Count the rows of an encoded batch that their shards miss, whole or in part, and those that are deleted.
+        """Count the rows of an encoded batch that are fully or partly missing from the cluster, or deleted.
 
-        One owner of each shard is asked. Raises RequestError, NotFound, Unavailable.
+        One owner of each shard is queried. Raises RequestError, NotFound or Unavailable.
         """
         found = lookups.policy(self._node.metadata.state, database, policy)
         points = (await self._decode(body)).points
@@ -116,7 +120,7 @@ class Restore:
         return Compared(sum(part.missing for part in parts) + left_out, sum(part.deleted for part in parts))
 
     async def serve_compare(self, shard_id: int, body: bytes) -> Compared:
-        """Answer ``POST /internal/backup/compare``. Raises ShardUnavailable where this node is no owner."""
+        """Handle ``POST /internal/backup/compare``. Raises ShardUnavailable if this node does not own the shard."""
         batch = await self._decode(body)
         place = self._node.shards.get(shard_id)
         if place is None or self._node.data_id not in place.shard.owners:
@@ -127,9 +131,9 @@ class Restore:
             raise ShardUnavailable(f"shard {shard_id} cannot be read: {error.strerror}") from error
 
     async def digests(self, database: str, policy: str) -> Digests:
-        """Digest of each measurement of a policy, all shards together, each from one owner.
+        """Return the digest of each measurement in a retention policy, summed over one replica of each shard.
 
-        Raises NotFound, ShardUnavailable.
+        Raises NotFound or ShardUnavailable.
         """
         state = self._node.metadata.state
         chosen = lookups.policy(state, database, policy)
@@ -211,7 +215,7 @@ class Restore:
         raise ShardUnavailable(f"shard {shard.id} cannot be compared with the backup: {reason}")
 
     def _compare_here(self, place: ShardPlace, parts: Sequence[Points]) -> Compared:
-        """Blocks: reads the shard's files."""
+        """Compare rows with the local replica. Blocks while reading the shard's files."""
         store = self._storage.require()
         if store.shard(place.shard.id) is None:
             return Compared(sum(map(len, parts)))
@@ -233,7 +237,10 @@ class Restore:
 
 
 def _conflicts(state: MetaState, wanted: Preparation, names: Mapping[int, str]) -> list[str]:
-    """Fields that have another type here; ``names``: of the databases here, by the identity of the backup's."""
+    """Return a message for each field whose type in the backup differs from its type in this cluster.
+
+    ``names`` maps the ``id()`` of each database entry in the backup to the target database name.
+    """
     return [
         conflict
         for database in wanted.databases
@@ -243,14 +250,14 @@ def _conflicts(state: MetaState, wanted: Preparation, names: Mapping[int, str]) 
 
 
 def _routed(points: Sequence[Points], groups: Sequence[ShardGroup]) -> tuple[list[ShardPoints], int]:
-    """The rows by shard, and how many of them have none."""
+    """Return the rows grouped by shard, and the number of rows that no shard covers."""
     covered = [part.select(np.flatnonzero(covered_rows(part, groups))) for part in points]
     left_out = sum(map(len, points)) - sum(map(len, covered))
     return split_by_shard([part for part in covered if len(part)], groups), left_out
 
 
 def _deleted(points: Points, tombstones: Sequence[Tombstone]) -> int:
-    """How many rows, which have versions, the deletions of a shard hide."""
+    """Return the number of versioned rows that are masked by a shard's tombstones."""
     assert points.versions is not None, "rows of a backup have versions"
     mine = [tombstone for tombstone in tombstones if tombstone.measurement == points.measurement]
     unknown = np.full(len(points), -1, dtype=np.int64)

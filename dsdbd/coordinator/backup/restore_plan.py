@@ -1,6 +1,7 @@
-"""Plans the metadata of a restore: commands that create missing databases, policies, field types and users. Pure.
+"""Plans the commands that create missing databases, retention policies, field types and users for a restore.
 
-Existing objects stay as they are, so that a restore may be repeated and never removes anything.
+Existing objects are left unchanged, so a restore can be repeated and never removes anything. This module performs no
+I/O.
 """
 
 from __future__ import annotations
@@ -23,10 +24,10 @@ if TYPE_CHECKING:
 
 
 class Preparation(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Body of ``POST /cluster/restore``: the metadata that must exist before points are sent.
+    """The body of ``POST /cluster/restore``: the metadata that must exist before points are sent.
 
-    ``new_database``: the name a single database gets; empty for its own. Continuous queries and subscriptions are
-    created only under the old name, because they name databases.
+    ``new_database`` is the name under which a single database is restored, or empty to keep the original name.
+    Continuous queries and subscriptions refer to databases by name, so they are restored only if the name is kept.
     """
 
     databases: list[DatabaseEntry]
@@ -35,21 +36,21 @@ class Preparation(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Prepared(msgspec.Struct, frozen=True):
-    """Its answer: sentences about created objects, and about existing ones that differ."""
+    """The response to ``POST /cluster/restore``: messages about created objects and objects left unchanged."""
 
     made: list[str]
     kept: list[str]
 
 
 class Compared(msgspec.Struct, frozen=True):
-    """Of rows of a backup, how many the cluster misses, and how many it has deleted with a newer version."""
+    """The number of backup rows that are missing from the cluster, and the number masked by a newer delete."""
 
     missing: int = 0
     deleted: int = 0
 
 
 def target_name(wanted: Preparation, database: DatabaseEntry) -> str:
-    """The name a database of the backup has in the cluster. Raises RequestError."""
+    """Return the name under which a database from the backup is restored. Raises RequestError."""
     if not wanted.new_database:
         return database.name
     if len(wanted.databases) != 1:
@@ -60,10 +61,10 @@ def target_name(wanted: Preparation, database: DatabaseEntry) -> str:
 def needed_database(
     state: MetaState, name: str, database: DatabaseEntry, max_replicas: int
 ) -> commands.CreateDatabase | None:
-    """The command that creates a database; None where it exists.
+    """Return the command that creates a database, or None if the database exists.
 
-    An automatic ``autogen`` comes with it, so that its replication factor follows this cluster's size, not the old
-    one's.
+    An automatically created ``autogen`` retention policy is created again with the database, so that its replication
+    factor depends on the size of this cluster instead of the source cluster.
     """
     if name in state.databases:
         return None
@@ -74,10 +75,10 @@ def needed_database(
 def needed_policy(
     state: MetaState, name: str, policy: Policy, *, fresh: bool
 ) -> commands.CreateRetentionPolicy | commands.UpdateRetentionPolicy | None:
-    """The command that creates a policy of database ``name``; None where it exists.
+    """Return the command that restores a retention policy in database ``name``, or None if none is needed.
 
-    ``fresh``: the database was created for this restore, so its automatic policy takes the durations of the backup's,
-    and the backup's default policy is the default.
+    ``fresh`` means that this restore created the database. In that case the automatically created retention policy gets
+    the durations from the backup, and the backup's default retention policy becomes the default.
     """
     found = _resolve(state, name, policy.name)
     level = policy.consistency if state.feature_level >= 1 else None
@@ -99,12 +100,12 @@ def needed_policy(
 
 
 def differs(found: RetentionPolicy, policy: Policy) -> bool:
-    """Whether a policy has another duration, or another shard group duration, than the backup's."""
+    """Return True if a retention policy's duration or shard group duration differs from the backup."""
     return (found.duration_ns, found.shard_group_duration_ns) != (policy.duration_ns, policy.shard_group_duration_ns)
 
 
 def field_conflicts(state: MetaState, name: str, policy: Policy) -> list[str]:
-    """Sentences about fields that have another type in the cluster: their points could not be stored."""
+    """Return a message for each field that cannot be restored because it has a different type in the cluster."""
     found = _resolve(state, name, policy.name)
     if found is None:
         return []
@@ -123,7 +124,7 @@ def field_conflicts(state: MetaState, name: str, policy: Policy) -> list[str]:
 def missing_queries_and_subscriptions(
     state: MetaState, database: DatabaseEntry
 ) -> Iterator[tuple[commands.CreateContinuousQuery | commands.CreateSubscription, str]]:
-    """Commands for continuous queries and subscriptions that are missing, each with the text for the answer."""
+    """Yield a command and a description for each missing continuous query and subscription."""
     found = state.databases.get(database.name)
     if found is None:
         return
@@ -149,7 +150,7 @@ def missing_queries_and_subscriptions(
 
 
 def user_commands(state: MetaState, user: UserEntry) -> list[commands.CreateUser | commands.SetPrivilege]:
-    """Commands that create a missing user with the old password and privileges; none where the name exists."""
+    """Return the commands that recreate a user's password and privileges, or an empty list if the user exists."""
     if user.name in state.users:
         return []
     made: list[commands.CreateUser | commands.SetPrivilege] = [commands.CreateUser(user.name, user.hash, user.admin)]

@@ -1,7 +1,7 @@
-"""The cluster's side of a backup: lists and streams one clean replica of each shard, from any owner that is up.
+"""The server side of a backup: lists and streams one up-to-date replica of each shard from a reachable owner.
 
-The node that a client asks passes all files on from the owners, so a backup needs the address of one node only, which
-need not own any shard. docs/format/backup.md describes the files of a backup.
+The node that receives the client's request proxies all files from the owners, so a backup needs the address of only one
+node, which does not have to own any shards. docs/format/backup.md describes the files of a backup.
 """
 
 from __future__ import annotations
@@ -32,39 +32,39 @@ if TYPE_CHECKING:
     from dsdbd.storage import Store
 
 _TIMEOUT_S = 600.0
-"""Silence of an owner that writes out a shard or computes its digests; both send nothing meanwhile."""
+"""The timeout for requests to an owner, which sends nothing while it flushes a shard or computes digests."""
 _TRIES = 3
-"""How often the files are listed again because points came between the listing and the digests."""
+"""The maximum number of attempts to list a shard's files without a concurrent write changing its digests."""
 
 
 class DigestsRequest(msgspec.Struct, frozen=True, array_like=True):
-    """Body of ``POST /internal/backup/digests``. ``index``: state of the metadata in which the caller saw the shard."""
+    """The body of ``POST /internal/backup/digests``. ``index`` is the caller's metadata index."""
 
     shard_id: int
     index: int
 
 
 class DigestsAnswer(msgspec.Struct, frozen=True, array_like=True):
-    """The digests of an owner's replica of a shard, by measurement."""
+    """The per-measurement digests of one replica of a shard."""
 
     digests: dict[str, str]
 
 
 class BackupSource:
-    """Opens shards for a backup and passes their files on; one per node, used on the event loop."""
+    """Opens shards for a backup and proxies their files. Each node has one instance, used on the event loop."""
 
     def __init__(self, node: LocalNode, storage: LocalStore) -> None:
         self._node = node
         self._storage = storage
 
-    # --- for the client
+    # --- client requests
 
     async def open_shard(self, shard_id: int, prefer: int) -> OpenedShard:
-        """List one owner's files of a shard, with the digests of the points in them.
+        """List the files of one replica of a shard, with the digests of the points in those files.
 
-        The owner first takes the points it misses from the others, until it has all that a majority of them had: all
-        points acknowledged at that level. Where no majority answers, a replica is taken as it is. ``prefer`` (0: none)
-        is asked first. Raises NotFound, ShardUnavailable where no owner answers.
+        The chosen owner first repairs its replica from a majority of the owners, so that it has every point
+        acknowledged at quorum. If no majority is reachable, a replica is used without repair. The owner ``prefer`` is
+        tried first (0 means no preference). Raises NotFound, or ShardUnavailable if all owners are unreachable.
         """
         place = self._node.shards.get(shard_id)
         if place is None:
@@ -82,7 +82,7 @@ class BackupSource:
         raise ShardUnavailable(f"shard {shard_id} of {place.database.name} cannot be backed up: {reason}")
 
     async def close_shard(self, owner: int, token: str) -> None:
-        """Release the files of an opened shard; an owner that is down releases them by itself."""
+        """Release the files of an open shard. An unreachable owner releases them automatically."""
         if token:
             with contextlib.suppress(DSDBError):
                 address = self._peer(owner).tcp_addr
@@ -90,7 +90,7 @@ class BackupSource:
 
     @contextlib.asynccontextmanager
     async def file(self, owner: int, token: str, index: int, offset: int) -> AsyncIterator[AsyncIterator[bytes]]:
-        """The bytes of an opened shard's file from ``offset``, then the digest of the whole file, in pieces."""
+        """Stream a file of an open shard in chunks, starting at ``offset``, followed by the whole file's digest."""
         async with self._node.peers.stream(
             self._peer(owner).tcp_addr,
             "GET",
@@ -101,10 +101,10 @@ class BackupSource:
         ) as pieces:
             yield pieces
 
-    # --- at the owners
+    # --- digests
 
     async def digests_at(self, owner: int, shard_id: int) -> DigestsAnswer:
-        """The digests of an owner's replica of a shard. Raises Unavailable."""
+        """Return the digests of an owner's replica of a shard. Raises Unavailable."""
         body = encode(DigestsRequest(shard_id, self._node.metadata.state.index))
         address = self._peer(owner).tcp_addr
         if owner == self._node.data_id:
@@ -114,7 +114,10 @@ class BackupSource:
         return decode_answer(raw, DigestsAnswer, address)
 
     async def serve_digests(self, body: bytes) -> bytes:
-        """Answer ``POST /internal/backup/digests``. Raises ShardUnavailable where this node is no owner, OSError."""
+        """Handle ``POST /internal/backup/digests``.
+
+        Raises ShardUnavailable if this node does not own the shard or cannot read it.
+        """
         node = self._node
         wanted = decode_request(body, DigestsRequest)
         await reach_index(node, wanted.index, node.config.cluster.shard_mapper_timeout_s / 2)
@@ -135,15 +138,16 @@ class BackupSource:
         return await self._node.peers.call(address, "POST", path, body, timeout_s=_TIMEOUT_S, last_resort=True)
 
     async def _complete(self, owner: int, shard_id: int) -> None:
-        """Have an owner take the points that a majority of the owners has. Raises Unavailable."""
+        """Make an owner repair its replica from a majority of the owners. Raises Unavailable."""
         body = encode(CompleteRequest(self._node.metadata.state.index, [shard_id]))
         address = self._peer(owner).tcp_addr
         await self._post(address, COMPLETE_PATH, body)
 
     async def _open_at(self, owner: int, shard_id: int, *, clean: bool) -> OpenedShard:
-        """The shard at one owner, which is ``clean`` or not. Raises Unavailable.
+        """Open one owner's replica of a shard, and record ``clean`` in the result. Raises Unavailable.
 
-        Digests that are the same before and after the listing are those of the listed files.
+        The digests are computed before and after the files are listed. If both results match, they describe the listed
+        files.
         """
         before = await self.digests_at(owner, shard_id)
         peer = self._peer(owner)
@@ -170,7 +174,7 @@ class BackupSource:
         )
 
     def _in_order(self, place: ShardPlace, prefer: int) -> list[int]:
-        """The owners of a shard: those that do not answer last, ``prefer`` and this node first."""
+        """Return a shard's owners in the order to try: ``prefer`` and this node first, unreachable nodes last."""
         node = self._node
 
         def rank(owner: int) -> tuple[bool, bool, bool]:
@@ -188,7 +192,7 @@ class BackupSource:
 
 
 def _digests(store: Store, place: ShardPlace) -> dict[str, str]:
-    """Digest of each measurement of a shard of this node; blocks while files are read."""
+    """Return the digest of each measurement in a local shard. Blocks while reading files."""
     if store.shard(place.shard.id) is None:
         return {}
     key = key_of(place)

@@ -1,6 +1,5 @@
-"""What a node tells about itself in numbers: SHOW STATS, ``/debug/vars`` and the ``_internal`` database show the same.
+"""Node metrics, as reported by SHOW STATS, ``/debug/vars`` and the ``_internal`` database.
 
-``node_figures.NodeFigures`` gathers them: the counters that each service has registered, and the state of the process,
-its disks, its peers and its storage. Names are those of InfluxDB 1.x where it has the figure, which dashboards made for
-it read.
+``node_figures.NodeFigures`` collects the counters that each service has registered, and the state of the process,
+disks, peers and storage. Metrics that also exist in InfluxDB 1.x have the same names, so that existing dashboards work.
 """

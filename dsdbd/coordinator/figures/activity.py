@@ -1,4 +1,4 @@
-"""What this node does now, for ``dsdb top``: rates over the last ten seconds, running queries, and who writes what."""
+"""Current node activity for ``dsdb top``: ten-second rates, running queries, top measurements and writers."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.writes.points_writer import PointsWriter
 
 _SHOWN = 50
-"""Measurements and senders that a node names; those of several nodes are added up."""
+"""The maximum number of measurements and of writers that a node reports. Rates are summed across nodes."""
 _REGISTERED = 10
-"""Of them, those in the statistics: ``_internal`` keeps a series of each."""
+"""The number of top measurements and writers in the statistics. Each one creates a series in ``_internal``."""
 _RATE = "pointsPerSecond"
 _MAX_QUERIES = 100
 
 
 class _Counters(NamedTuple):
-    """Counters since the start of the process, and when they were read."""
+    """A timestamped sample of the counters, which accumulate from process startup."""
 
     at_s: float
     points: int
@@ -38,7 +38,7 @@ class _Counters(NamedTuple):
 
 
 class Activity:
-    """Measures what a node does; use it on the event loop."""
+    """Measures a node's current activity. Must be used on the event loop."""
 
     def __init__(self, node: LocalNode, writer: PointsWriter, queries: RunningQueries) -> None:
         self._node = node
@@ -49,7 +49,7 @@ class Activity:
         node.statistics.register_tagged("topWriters", self._top_writers)
 
     async def run(self) -> None:
-        """End a slice of time every two seconds, until cancelled."""
+        """Sample the counters and start a new time slice every two seconds, until cancelled."""
         while True:
             await asyncio.sleep(until_beat_s(SLICE_S))
             self._counters.append(self._read())
@@ -69,7 +69,7 @@ class Activity:
         return [({"writer": name}, {_RATE: rate}) for name, rate in rates.items()]
 
     def now(self) -> NodeActivity:
-        """What the node does now."""
+        """Return a snapshot of the node's current activity."""
         first, last = self._counters[0], self._counters[-1]
         took_s = last.at_s - first.at_s or 1.0
         spaces = [disk.space for disk in self._node.disks.disks.values()]

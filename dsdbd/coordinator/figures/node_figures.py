@@ -1,4 +1,4 @@
-"""NodeFigures: gathers every figure of a node."""
+"""Collects all metrics of a node."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 
 
 class NodeFigures:
-    """The figures of one node since its start, or now where the name does not say what was counted."""
+    """The metrics of one node. Counters accumulate from startup, and gauges report the current value."""
 
     def __init__(
         self,
@@ -43,15 +43,15 @@ class NodeFigures:
         self._storage = StorageFigures(node, storage)
 
     async def gather(self) -> list[Figures]:
-        """Every figure. Raises OSError."""
+        """Return all metrics. Raises OSError."""
         return self.services() + await asyncio.to_thread(lambda: self._storage.engine() + self._storage.databases())
 
     def counters(self) -> list[Figures]:
-        """Those without databases and shards, by name. Call it on the event loop."""
+        """Return all metrics except per-database and per-shard metrics, sorted by name. Call on the event loop."""
         return sorted(self.services() + self._storage.engine(), key=lambda figures: figures.name)
 
     def services(self) -> list[Figures]:
-        """Those of services, process, disks and peers. Call it on the event loop."""
+        """Return the service, process, disk and peer metrics. Call on the event loop."""
         return [
             Figures("write", {}, self._writes.figures()),
             Figures("queryExecutor", {}, self._queries.stats()),
@@ -101,7 +101,7 @@ class NodeFigures:
 
 
 def memory_figures() -> dict[str, int]:
-    """The memory of the process under the names of Go's memstats that apply here."""
+    """Return the memory usage of the process, using the names of the equivalent Go memstats fields."""
     sizes = Path("/proc/self/statm").read_text().split()
     resident, reserved = int(sizes[1]) * _PAGE_BYTES, int(sizes[0]) * _PAGE_BYTES
     collections = sum(generation["collections"] for generation in gc.get_stats())

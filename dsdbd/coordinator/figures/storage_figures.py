@@ -1,4 +1,4 @@
-"""StorageFigures: figures of the databases and shards that a node has."""
+"""Metrics for the databases and shards that are stored on a node."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class StorageFigures:
-    """Those of this node's own replicas: none while its storage opens, or where it has none."""
+    """Collects metrics for local replicas. Reports nothing while storage is opening or if the node has no storage."""
 
     def __init__(self, node: LocalNode, storage: LocalStore) -> None:
         self._node = node
@@ -27,18 +27,21 @@ class StorageFigures:
         self._series = SeriesCounter()
 
     def engine(self) -> list[Figures]:
-        """The counters of the storage engine."""
+        """Return the storage engine's counters."""
         store = self._storage.opened
         return [] if store is None else [Figures("storage", {}, dict(sorted(store.stats().items())))]
 
     def databases(self) -> list[Figures]:
-        """Those of databases and shards. Takes a while after a change, so use it in a thread. Raises OSError."""
+        """Return per-database and per-shard metrics. Raises OSError.
+
+        This method can be slow after the data has changed, so call it from a worker thread.
+        """
         databases = sorted(self._shards().items())
         counts = self._series.count({name: [shard for _, shard in shards] for name, shards in databases})
         return [figures for name, shards in databases for figures in _of_database(name, counts[name], shards)]
 
     def _shards(self) -> dict[str, list[tuple[str, Shard]]]:
-        """By database its shards here, each with its policy; without those that were dropped."""
+        """Return the local shards by database, each with its retention policy name. Dropped shards are omitted."""
         store = self._storage.opened
         found: dict[str, list[tuple[str, Shard]]] = defaultdict(list)
         if store is not None:

@@ -1,6 +1,6 @@
-"""Ends a query before its answer is complete: the client went away, its time is up, or it was killed.
+"""Cancels a running query when the client disconnects, the query times out, or the query is killed.
 
-A ``Cancellation`` goes with a request to every place where its work is done, and carries the request's read options.
+A ``Cancellation`` is passed to all code that works on a request. It also carries the request's read options.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class Cancellation:
 
     @contextlib.contextmanager
     def reading(self, options: ReadOptions) -> Iterator[None]:
-        """Read with these options inside the block, whatever the client chose."""
+        """Override the client's read options for the duration of the ``with`` block."""
         before, self.options = self.options, options
         try:
             yield
@@ -48,7 +48,7 @@ class Cancellation:
             self.options = before
 
     def cancel(self, reason: str = INTERRUPTED) -> None:
-        """Stop the query's work on this node and its requests to others; call it on the event loop."""
+        """Stop the query's local work and its requests to other nodes. Call on the event loop."""
         if not self._set:
             self.reason = reason
             self._set = True
@@ -56,7 +56,7 @@ class Cancellation:
             future.cancel()
 
     async def guard(self, future: asyncio.Future[_Result]) -> _Result:
-        """The result of a future, which ``cancel`` ends. Raises QueryCancelled then."""
+        """Await a future and return its result. Raises QueryCancelled if the query is cancelled first."""
         if self._set:
             future.cancel()
         self._waiting.add(future)
@@ -71,19 +71,19 @@ class Cancellation:
             self._waiting.discard(future)
 
     def check(self) -> None:
-        """Raise QueryCancelled when the query shall stop."""
+        """Raise QueryCancelled if the query has been cancelled."""
         if self._set:
             raise query.QueryCancelled(self.reason)
 
     def __call__(self) -> bool:
-        """Whether the query shall stop."""
+        """Return True if the query has been cancelled."""
         return self._set
 
     def observed(
         self, owner: int, kind: str, places: Sequence[ShardPlace], answer: Awaitable[OwnerAnswer]
     ) -> Awaitable[OwnerAnswer]:
-        """The read of an owner, passed through the observer of EXPLAIN ANALYZE if there is one.
+        """Wrap a pending read from an owner in the EXPLAIN ANALYZE observer, if one is set.
 
-        ``kind`` is that of the read request.
+        ``kind`` is the kind of the read request.
         """
         return answer if self.observer is None else self.observer(owner, kind, places, answer)

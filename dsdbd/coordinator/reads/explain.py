@@ -1,4 +1,4 @@
-"""EXPLAIN: the plan of a SELECT and the nodes it would read. EXPLAIN ANALYZE also runs it, and adds times and sizes."""
+"""EXPLAIN, which shows a SELECT's plan and the nodes to read, and EXPLAIN ANALYZE, which adds timings and sizes."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 
 class _RequestStats(msgspec.Struct):
-    """Figures of the read requests of one kind to one owner."""
+    """Statistics for the read requests of one kind that were sent to one owner."""
 
     times: int = 0
     shards: set[int] = msgspec.field(default_factory=set)
@@ -72,9 +72,9 @@ async def explain(
     *,
     analyze: bool,
 ) -> SeriesRows:
-    """The lines of EXPLAIN for a SELECT whose sources name database and policy; nothing is written for INTO.
+    """Return the EXPLAIN output for a SELECT whose sources are fully qualified.
 
-    Raises as ``SelectExecutor.select`` does.
+    An INTO clause writes nothing. Raises the same errors as ``SelectExecutor.select``.
     """
     clock, timer = node.clock, _RequestTimer(node)
     started_s = clock.monotonic_s()
@@ -112,7 +112,7 @@ async def explain(
 async def _run(
     reads: SelectExecutor, plans: Sequence[NestedPlan], schemas: Schemas, cancelled: Cancellation
 ) -> tuple[int, int, int]:
-    """Read a whole answer and throw it away; returns how many series, rows and parts it had."""
+    """Execute the plans, discard the result, and return its number of series, rows and parts."""
     series = rows = parts = 0
     for nested in plans:
         async with contextlib.aclosing(nested_reads.parts(reads, nested, schemas, cancelled)) as found:
@@ -129,7 +129,7 @@ def _sources(nested: NestedPlan) -> set[tuple[str, str]]:
 
 
 def _shard_lines(node: LocalNode, reads: SelectExecutor, nested: NestedPlan, source: tuple[str, str]) -> list[str]:
-    """The shards of a source in the time range of the outermost statement, each with the node that is to be read."""
+    """Return a line for each shard of a source in the outermost statement's time range, with the node to read."""
     lines = []
     for owner, places in reads.owners(*source, *query.read_range(nested.plan)).items():
         for place in places:

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class _Cursor:
-    """A position in the series of a block. ``continues``: the next series started in an earlier part."""
+    """A position in a block's series. ``continues`` is True if the next series started in an earlier part."""
 
     def __init__(self, block: SeriesBlock, *, continues: bool) -> None:
         self.block = block

@@ -28,9 +28,10 @@ _ENTRY_BYTES, _NAME_BYTES, _EXTENT_BYTES = 1_000, 150, 150
 
 
 class Prefetched(NamedTuple):
-    """The partial results that all owners returned for the only plan in ``typed``, which is for ``guessed``.
+    """The partial results that the owners returned for a speculative plan.
 
-    ``points_before`` does not count their values.
+    ``typed`` contains that single plan, which was built from the ``guessed`` schemas. ``points_before`` is the query's
+    point count before these results were read.
     """
 
     guessed: Schemas
@@ -73,13 +74,13 @@ def have_same_columns(first: Schemas, second: Schemas) -> bool:
 
 
 def whole_fetch(plan: SelectPlan, schemas: Schemas) -> query.Fetch | None:
-    """Return the step that fetches the complete result of a plan; None if the result is likely to need paging."""
+    """Return the step that fetches a plan's complete result, or None if the result is likely to need paging."""
     step = next(query.paginate(plan, schemas), None)
     return step if isinstance(step, query.Fetch) and step.plan is plan and plan.sources and not step.groups else None
 
 
 def combined_request(request: ReadRequest, times: tuple[int, int], step: query.Fetch) -> ReadRequest:
-    """Add a plan to the schema request for an inclusive time range."""
+    """Return a request that combines a schema request for an inclusive time range with a plan."""
     argument = encode(SchemaAndSelect(query.encode_plan(step.plan.for_owners()), *times))
     return msgspec.structs.replace(request, kind="query", argument=argument, most_rows=step.most_rows)
 
@@ -87,7 +88,7 @@ def combined_request(request: ReadRequest, times: tuple[int, int], step: query.F
 def split_responses(
     responses: Sequence[OwnerAnswer],
 ) -> tuple[dict[str, MeasurementSchema], list[OwnerAnswer]] | None:
-    """Return the merged schemas and the partial results; None if an owner runs a version without this request."""
+    """Return the merged schemas and the partial results, or None if an owner does not support combined requests."""
     schemas, partials = [], list["OwnerAnswer"]()
     for response in responses:
         if isinstance(response, query.SchemaAndPartial):

@@ -1,4 +1,4 @@
-"""Which shards a statement reads, by the metadata. Pure."""
+"""Determines from the metadata which shards a statement reads. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from dsdbd.meta.state.lookups import ShardPlace
 
 Source = tuple[str, str]
-"""Database and retention policy."""
+"""A database name and a retention policy name."""
 WITH_MIXED_FIELDS = b"mixed_fields"
 """Argument of a schema request from a coordinator that can decode ``MeasurementSchema.mixed_fields``."""
 
@@ -43,13 +43,13 @@ class SchemaAndResult(msgspec.Struct, array_like=True):
 def shards_between(
     state: MetaState, database: str, policy_name: str, min_ns: int, max_ns: int
 ) -> tuple[ShardPlace, ...]:
-    """The shards of a policy with times of an inclusive range. Raises NotFound."""
+    """Return the shards of a retention policy that overlap an inclusive time range. Raises NotFound."""
     owner, policy = lookups.database(state, database), lookups.policy(state, database, policy_name)
     return lookups.shards_overlapping(owner, policy, min_ns, max_ns)
 
 
 def requested_shards(state: MetaState, request: ReadRequest) -> tuple[ShardPlace, ...]:
-    """Return the shards that another coordinator names, as far as they are known.
+    """Return the shards listed in a remote coordinator's request, omitting unknown shards.
 
     A delete by value also reads the schema and the rows of dropped shards that UNDROP can restore.
     """
@@ -75,7 +75,7 @@ def schema_requests(state: MetaState, statement: ast.Select) -> dict[Source, Rea
         assert database is not None
         assert policy is not None
         lookups.policy(state, database, policy)
-        key = (database, policy)  # as the statement and so its plan have it: a policy may have another name
+        key = (database, policy)  # the names used in the statement and plan, which may be aliases
         request = wanted.setdefault(key, ReadRequest("schema", *key, [], WITH_MIXED_FIELDS))
         if isinstance(name, str):
             request.names.append(name)

@@ -29,7 +29,7 @@ _QUERIES_PER_ITERATION = 4
 
 
 class QueryThreads:
-    """The query threads of one node. Use it on the event loop."""
+    """The query thread pool of a node. Must be used on the event loop."""
 
     def __init__(self, budget: MemoryBudget) -> None:
         self._threads = ThreadPoolExecutor(min(_THREADS_PER_CPU * cpu_count(), _MAX_THREADS), "query")
@@ -38,15 +38,15 @@ class QueryThreads:
         self._waiting: deque[Future[None]] = deque()
 
     def run(self, function: Callable[_Args, _Result], *args: _Args.args, **kwargs: _Args.kwargs) -> Future[_Result]:
-        """Call a function in one of the threads."""
+        """Run a function in a query thread."""
         call = partial(query.within_text_limit, function, *args, **kwargs)
         return asyncio.get_running_loop().run_in_executor(self._threads, self._memory.run, call)
 
     async def step(self, call: Callable[[], _Result], cancelled: Cancellation, *, may_be_small: bool) -> _Result:
-        """Return the result of a call that can be repeated. Raises QueryCancelled, and the errors of the call.
+        """Return the result of a call that is safe to repeat. Raises QueryCancelled or the call's own errors.
 
-        A switch to a thread costs as much as a small query. If ``may_be_small``, the call therefore starts on the event
-        loop. It starts again in a thread if it needs a file, a contended lock or many values.
+        Switching to a thread costs as much as a small query, so if ``may_be_small`` is true, the call first runs on the
+        event loop. It is restarted in a thread if it needs a file, a contended lock or many values.
         """
         cancelled.check()
         if may_be_small:

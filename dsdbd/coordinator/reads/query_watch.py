@@ -1,4 +1,4 @@
-"""Watches a running query: cancels it after the query timeout, and logs it when it takes long."""
+"""Monitors a running query: cancels it when the query timeout expires, and logs it if it is slow."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ log = structlog.get_logger("query")
 
 
 class QueryWatch:
-    """A context that removes a query from the running queries and cancels its ``timers`` on exit."""
+    """A context manager that unregisters a running query and cancels its ``timers`` on exit."""
 
     def __init__(
         self, node: LocalNode, queries: RunningQueries, running: RunningQuery, cancelled: Cancellation

@@ -1,4 +1,4 @@
-"""The options of one query for the replicas it reads: consistency level and partial results. Pure."""
+"""Per-query read options: the consistency level and whether partial results are allowed. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ _MOST_NAMED = 20
 
 
 class ReadLevel(enum.Enum):
-    """How many owners of a shard an answer rests on."""
+    """The read consistency level: how many replicas of a shard a result is based on."""
 
     ONE = "one"
-    """One owner. It is repaired first only if no owner is known to be up to date."""
+    """Read one replica. The replica is repaired first only if no replica is known to be up to date."""
     QUORUM = "quorum"
-    """One owner, after it has taken in the rows of a quorum of the owners."""
+    """Read one replica after repairing it from a quorum of the owners."""
     ALL = "all"
-    """One owner, after it has taken in the rows of all; for statements that write points again, not for clients."""
+    """Read one replica after repairing it from all owners. Used only by statements that rewrite points."""
 
 
 _LEVELS = {
@@ -37,7 +37,7 @@ _LEVELS = {
 
 
 def parse_read_level(text: str) -> ReadLevel:
-    """The level that ``consistency`` of a query names. Raises RequestError."""
+    """Parse the ``consistency`` parameter of a query. Raises RequestError."""
     found = _LEVELS.get(text.lower())
     if found is None:
         raise RequestError(f'invalid consistency level "{text}" of a query (use one, quorum or linearizable)')
@@ -45,7 +45,7 @@ def parse_read_level(text: str) -> ReadLevel:
 
 
 class ReadRange(NamedTuple):
-    """Measurements (None: all) and an inclusive time range."""
+    """A set of measurements (None for all) and an inclusive time range."""
 
     measurements: frozenset[str] | None = None
     min_ns: int = MIN_TIME_NS
@@ -59,15 +59,15 @@ class ReadRange(NamedTuple):
 
 
 class ReadOptions(msgspec.Struct):
-    """One request's options, and which shards the present statement had to leave out."""
+    """The read options of a request, and the shards that the current statement had to omit."""
 
     level: ReadLevel = ReadLevel.ONE
     allows_partial: bool = False
-    """Whether shards that no owner can read may be left out."""
+    """Whether shards that no owner can read may be omitted from the result."""
     accepts_stale: bool = False
-    """Whether a replica may be read without a repair that is slow. The caller reports ``message``, or does not care."""
+    """Whether a slow read repair may be skipped. If set, the caller reports ``message`` or tolerates stale data."""
     missing: dict[int, str] = msgspec.field(default_factory=dict)
-    """Shards that were left out, with the reason."""
+    """Maps the ID of each omitted shard to the reason why it was omitted."""
     answer_begun: bool = False
     """Whether the response has started. Warnings precede the rows, so none can be added."""
     stores_result: bool = False
@@ -80,7 +80,7 @@ class ReadOptions(msgspec.Struct):
     """Describes the values that the statement omits because of their type; empty if there are none."""
 
     def begin_statement(self, *, stores_result: bool) -> None:
-        """Reset the notes for the next statement, which reads other shards and times."""
+        """Reset the per-statement state, because the next statement reads different shards and time ranges."""
         self.missing = {}
         self.warning = ""
         self.repaired = {}
@@ -89,7 +89,7 @@ class ReadOptions(msgspec.Struct):
         self.stores_result = stores_result
 
     def may_omit(self, shard_id: int) -> bool:
-        """Whether the answer may leave out this shard."""
+        """Return True if the given shard may be omitted from the result."""
         return self.allows_partial and not self.stores_result and (not self.answer_begun or shard_id in self.missing)
 
     def may_skip_repair(self) -> bool:
@@ -101,7 +101,10 @@ class ReadOptions(msgspec.Struct):
         return self.answer_begun and not self.unverified
 
     def quorum_text(self, owners: int) -> str:
-        """Begin of the error for a shard of so many owners, which says how many of them the request needs."""
+        """Return the error prefix that states how many of a shard's ``owners`` a quorum read needs.
+
+        The prefix is empty for other consistency levels and for unreplicated shards.
+        """
         if self.level is not ReadLevel.QUORUM or owners < 2:
             return ""
         return f"consistency=quorum needs {owners // 2 + 1} of its {owners} owners: "

@@ -1,7 +1,7 @@
-"""Chooses the replica of a shard that answers a read, so that no answer misses points that another replica has.
+"""Chooses the replica that serves a read, so that results do not omit points that another replica has.
 
-A replica may be behind after a start, an absence or damage, while it is being taken over, and when a coordinator has
-crashed. Such a replica refuses a read until the coordinator has had it repaired (``scatter_gather``).
+A replica may be stale after a restart, an outage, corruption or a coordinator crash, and during a takeover. A stale
+replica rejects reads until the coordinator has requested a repair (``scatter_gather``).
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class ReplicaHealth:
-    """The state of the replicas of each shard, as far as one node knows it."""
+    """Tracks which replicas of each shard are reachable and up to date, as seen from this node."""
 
     def __init__(
         self,
@@ -56,7 +56,7 @@ class ReplicaHealth:
         )
 
     def is_read_locally(self, place: ShardPlace) -> bool:
-        """Whether this node has a replica that can be read without delay. Any thread may call it."""
+        """Return True if this node has a replica of the shard that can be read immediately. Thread-safe."""
         own, shard = self._node.data_id, place.shard
         if own is None or own not in shard.owners:
             return False
@@ -65,21 +65,24 @@ class ReplicaHealth:
         return self.is_clean_locally(place)
 
     def are_read_locally(self, places: Iterable[ShardPlace], *, are_only_here: bool = False) -> bool:
-        """As ``is_read_locally`` for all of these shards; ``are_only_here``: this node is the only owner of each."""
+        """Return True if ``is_read_locally`` is true for all the given shards.
+
+        ``are_only_here`` indicates that this node is the only owner of each shard.
+        """
         if self._storage.opened is None:
             return False
         return (are_only_here and not self._takeovers.by_shard) or all(map(self.is_read_locally, places))
 
     def is_clean_locally(self, place: ShardPlace) -> bool:
-        """Whether the replica of this node is known to hold all that a majority of the owners does."""
+        """Return True if the local replica is known to have every point that a majority of the owners has."""
         if self._storage.opened is None or self._takeovers.is_pending(place.shard.id):
             return False
         return len(place.shard.owners) == 1 or self._repair.is_clean(place.shard.id)
 
     async def wait_until_caught_up(self, places: Sequence[ShardPlace], *, refuse_behind: bool = False) -> None:
-        """Wait for the writes of crashed coordinators and of previous owners. Raises ShardUnavailable.
+        """Wait until writes from crashed coordinators and previous owners have arrived. Raises ShardUnavailable.
 
-        ``refuse_behind``: raise CopyBehind if a replica may be missing points that other owners have.
+        If ``refuse_behind`` is true, raise CopyBehind when a replica may be missing points that other owners have.
         """
         node, repair = self._node, self._repair
         shared = [place.shard.id for place in places if len(place.shard.owners) > 1]
@@ -92,13 +95,13 @@ class ReplicaHealth:
         await self._takeovers.wait_for(places, node.config.cluster.shard_mapper_timeout_s / 2)
 
     def _is_clean(self, owner: int, place: ShardPlace) -> bool:
-        """Whether a replica is not known to miss any points."""
+        """Return True unless there is reason to believe that the owner's replica is missing points."""
         if owner == self._node.data_id:
             return self.is_clean_locally(place)
         return not self._handoff.may_miss_points(owner, place.shard.id) and self._detector.is_clean(owner)
 
     def _peer(self, owner: int) -> DataNode | None:
-        """The data node of that id: a query of many shards asks for each owner of each."""
+        """Return the data node with the given ID. Cached, because a query looks up every owner of every shard."""
         nodes = self._node.metadata.state.data_nodes
         known, found = self._by_id
         if known is not nodes:
@@ -107,7 +110,10 @@ class ReplicaHealth:
         return found.get(owner)
 
     def _distance(self, owner: int) -> int:
-        """0: this node; 1: in its zone; 2: anywhere else; 3: paused, so that it may end any moment."""
+        """Rank an owner by distance: 0 for this node, 1 for the same zone, 2 for other zones.
+
+        A paused or unknown node ranks 3, because a paused node may stop at any moment.
+        """
         if owner == self._node.data_id:
             return 0
         peer = self._peer(owner)
@@ -120,7 +126,7 @@ class ReplicaHealth:
         if owner == self._node.data_id:
             store = self._storage.opened
             shard = None if store is None else store.shard(place.shard.id)
-            # After files were damaged even an owner that this node knows nothing of holds more.
+            # If local files are corrupt, prefer any other owner, even one whose state is unknown.
             return store is None or (shard is not None and shard.damages > 0 and not self.is_clean_locally(place))
         peer = self._peer(owner)
         return peer is None or self._node.peers.lately_away(peer.tcp_addr)
@@ -133,13 +139,13 @@ def best_by_rank(
     is_clean: Callable[[int], bool],
     is_unavailable: Callable[[int], bool],
 ) -> Sequence[int]:
-    """Return the owners with the best rank: available first, then clean, then near."""
+    """Return the best-ranked owners, comparing availability first, then freshness, then distance."""
     if len(owners) == 1:
         return owners
     best: list[int] = []
     lowest = (True, True, 0)
     for owner in owners:
-        # Unavailable owners come last in any order, whether they are clean or not.
+        # Unavailable owners rank last, whether or not they are up to date.
         unavailable = is_unavailable(owner)
         rank = (unavailable, unavailable or not is_clean(owner), distance(owner))
         if rank < lowest or not best:
@@ -150,10 +156,10 @@ def best_by_rank(
 
 
 def fewest_owners(shards: Sequence[tuple[int, Sequence[int]]]) -> list[int]:
-    """Choose a candidate for each pair of shard ID and candidates, so that a query sends few requests.
+    """Choose one candidate owner for each (shard ID, candidates) pair, so that a query sends few requests.
 
-    The shard with the fewest candidates chooses next, and takes the candidate that covers the most remaining shards.
-    Its ID breaks ties, which spreads the reads of different shard groups.
+    The algorithm is greedy: it takes the shard with the fewest candidates and selects the candidate that covers the
+    most remaining shards. The shard ID breaks ties, which spreads reads of different shard groups across nodes.
     """
     chosen = [0] * len(shards)
     left = sorted([(len(candidates), at, shard_id, candidates) for at, (shard_id, candidates) in enumerate(shards)])

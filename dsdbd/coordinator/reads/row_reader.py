@@ -1,7 +1,7 @@
-"""RowReader: the stored rows of a measurement as Arrow record batches, for SQL and for deletes by value.
+"""Reads the stored rows of a measurement as Arrow record batches, for SQL and for deletes by value.
 
-Shards that this node may read are scanned while the rows are used. Others are asked for in slices of bounded size, each
-from one owner of every shard as in any query.
+Locally readable shards are scanned lazily. Otherwise, rows are requested in time slices of bounded size from one owner
+of each shard, as in any other query.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 class RowReader:
-    """Reads plans of raw points with one measurement. ``work`` runs a function in a thread for queries."""
+    """Executes raw-point plans for a single measurement. ``work`` runs a function in a query thread."""
 
     def __init__(
         self,
@@ -52,7 +52,10 @@ class RowReader:
     def schemas_locally(
         self, database: str, policy: str, names: Sequence[str], patterns: Sequence[str]
     ) -> dict[str, MeasurementSchema] | None:
-        """As ``schemas``; None where not all shards can be read on this node. Blocks, for a worker thread."""
+        """Return the same result as ``schemas``, or None if any shard cannot be read locally.
+
+        This method blocks, so call it from a worker thread.
+        """
         read = self._schema_read(database, policy, names, patterns)
         if not self._health.are_read_locally(read.places):
             return None
@@ -61,7 +64,10 @@ class RowReader:
     async def schemas(
         self, database: str, policy: str, names: Sequence[str], patterns: Sequence[str], cancelled: Cancellation
     ) -> dict[str, MeasurementSchema]:
-        """Fields and tags of the measurements with these names or RE2 patterns. Raises NotFound, ShardUnavailable."""
+        """Return the fields and tags of the measurements that match the given names or RE2 patterns.
+
+        Raises NotFound or ShardUnavailable.
+        """
         return await self._scatter.gather_schemas(self._schema_read(database, policy, names, patterns), cancelled)
 
     def _schema_read(self, database: str, policy: str, names: Sequence[str], patterns: Sequence[str]) -> ShardsRequest:
@@ -72,10 +78,10 @@ class RowReader:
     def read_locally(
         self, plan: SelectPlan, cancelled: Cancellation, shards: Collection[int] = ()
     ) -> Iterator[Any] | None:
-        """Record batches, made while they are read; None where not all shards can be read on this node.
+        """Return a lazy iterator of record batches, or None if any shard cannot be read locally.
 
-        ``shards``: read these alone; none for all. Blocks; for a worker thread. Reading raises Unavailable,
-        RequestError, QueryCancelled.
+        If ``shards`` is not empty, only those shards are read. This method blocks, so call it from a worker thread. The
+        iterator raises Unavailable, RequestError or QueryCancelled.
         """
         places = self._places(plan, shards)
         if not self._health.are_read_locally(places):
@@ -86,9 +92,9 @@ class RowReader:
     def aggregate_locally(
         self, plan: SelectPlan, cancelled: Cancellation, shards: Collection[int] = ()
     ) -> PartialResult | None:
-        """Return the result of ``aggregate`` if this node can compute it alone; otherwise None.
+        """Return the result of ``aggregate`` if this node can compute it locally, and None otherwise.
 
-        Blocks; raises as ``read_locally`` does.
+        This method blocks, and raises the same errors as ``read_locally``.
         """
         places = self._places(plan, shards)
         if not self._health.are_read_locally(places):
@@ -123,16 +129,16 @@ class RowReader:
         shards: Collection[int] = (),
         slice_values: int = SLICE_VALUES,
     ) -> AsyncGenerator[list[Any], None]:
-        """Lists of record batches, read from one owner of each shard. Raises as ``read_locally`` does.
+        """Yield lists of record batches from one owner of each shard. Raises the same errors as ``read_locally``.
 
-        ``extents``: those of the measurement, from which the number of rows is estimated.
+        ``extents`` are the measurement's extents, which are used to estimate the number of rows.
         """
         return self._read(plan, extents, lambda part: self._places(part, shards), cancelled, slice_values)
 
     def read_shards(
         self, plan: SelectPlan, extents: Sequence[Extent], places: Sequence[ShardPlace], cancelled: Cancellation
     ) -> AsyncGenerator[list[Any], None]:
-        """Read like ``read`` from the given shards, which may be dropped shards."""
+        """Read rows like ``read``, but from the given shards, which may include dropped shards."""
 
         def overlapping(part: SelectPlan) -> tuple[ShardPlace, ...]:
             return tuple(one for one in places if one.group.start_ns <= part.max_ns and one.group.end_ns > part.min_ns)
@@ -152,7 +158,7 @@ class RowReader:
         goal_rows = max(min(SLICE_ROWS, slice_values // (len(plan.refs) + 1)), 1)
         slices = query.RowSlices(RowEstimate(extents, plan.min_ns, plan.max_ns), goal_rows)
         if plan.limit:
-            # A few rows of each series: in slices of time they would be a few of each slice.
+            # The limit applies per series. With time slices, it would be applied to each slice separately.
             slices.take_whole()
         while not slices.done:
             part = msgspec.structs.replace(plan, min_ns=slices.first_ns, max_ns=slices.last_ns)
@@ -184,6 +190,6 @@ def _batches(answers: Sequence[query.OwnerAnswer]) -> list[Any]:
 
 
 def merged(plan: SelectPlan, answers: Sequence[query.OwnerAnswer]) -> PartialResult:
-    """The partial result of all owners."""
+    """Decode and merge the partial results from all owners."""
     parts = [query.decode_partial(plan, answer) if isinstance(answer, bytes) else answer for answer in answers]
     return query.merge(plan, [part for part in parts if isinstance(part, query.PartialResult)])

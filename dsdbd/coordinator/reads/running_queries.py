@@ -1,4 +1,7 @@
-"""The queries that a node runs now: their ids, how many there may be, and how one is ended. Time is an argument."""
+"""Tracks the queries running on a node: assigns IDs, limits concurrency and handles cancellation.
+
+The caller supplies the current time.
+"""
 
 from __future__ import annotations
 
@@ -25,12 +28,15 @@ _ENDS = {INTERRUPTED: "killed", TIMED_OUT: "timed out"}
 _UNITS_NS = (10**9, 10**6, 10**3)
 
 Row = tuple[int, str, str, str, str]
-"""A row of SHOW QUERIES: id, text, database, duration, status."""
+"""A row of SHOW QUERIES: query ID, query text, database, duration and status."""
 COLUMNS = ("qid", "query", "database", "duration", "status")
 
 
 class RunningQuery(msgspec.Struct, eq=False):
-    """One request of a client. ``text`` makes its text without passwords, ``stop`` ends it for the given reason."""
+    """A client request in progress.
+
+    ``text`` returns the query text without passwords, and ``stop`` cancels the query with the given reason.
+    """
 
     qid: int
     text: Callable[[], str]
@@ -38,17 +44,17 @@ class RunningQuery(msgspec.Struct, eq=False):
     started_s: float
     stop: Callable[[str], None]
     user: str = ""
-    """The user who sent it; empty where no login is required."""
+    """The user who sent the query; empty if authentication is disabled."""
     address: str = ""
-    """The client's address; empty for a query of this node."""
+    """The client's address; empty for a query that this node started."""
     databases: Callable[[], tuple[str, ...] | None] | None = None
     """Returns ``QueryActivity.databases``. If it is not set, only the query's user and administrators see the query."""
     ended_by: str = ""
-    """The reason why it was told to stop; empty while it was not."""
+    """The reason why the query was cancelled; empty if it has not been cancelled."""
 
 
 class RunningQueries:
-    """The queries of one node, numbered from 1 since its start; for its event loop."""
+    """The queries running on a node. IDs start at 1 after each restart. Must be used on the event loop."""
 
     def __init__(self) -> None:
         self._queries: dict[int, RunningQuery] = {}
@@ -70,9 +76,10 @@ class RunningQueries:
         address: str = "",
         databases: Callable[[], tuple[str, ...] | None] | None = None,
     ) -> RunningQuery:
-        """Add a query. ``most`` is how many there may be, this one included; 0 for any number.
+        """Register a query. ``most`` is the maximum number of concurrent queries, or 0 for no limit.
 
-        Raises QueryCancelled if that limit is reached, and Overloaded at the fixed limit if the query ``reads_points``.
+        Raises QueryCancelled if that limit is reached. If ``reads_points`` is true, raises Overloaded when the built-in
+        limit is reached.
         """
         if 0 < most <= len(self._queries):
             self._refused += 1
@@ -89,16 +96,17 @@ class RunningQueries:
         return query
 
     def end(self, query: RunningQuery, now_s: float, now_ns: int, *, is_broken_off: bool = False) -> None:
-        """Remove a query; ``is_broken_off``: its client did not get the whole answer."""
+        """Unregister a query. ``is_broken_off`` indicates that the client did not receive the complete response."""
         if self._queries.pop(query.qid, None) is not None:
             self._finished += 1
             self._duration_s += max(now_s - query.started_s, 0.0)
             self.slow.add(query, _ENDS.get(query.ended_by, "broken off" if is_broken_off else "done"), now_s, now_ns)
 
     def kill(self, qid: int, user: str = "") -> None:
-        """End a query, of ``user`` where one is given; it stays listed until its request has ended.
+        """Cancel a query. The query remains listed until its request has finished.
 
-        Raises RequestError for one that is not running, or is another user's.
+        Raises RequestError if the query is not running, or if ``user`` is set and the query belongs to a different
+        user.
         """
         query = self._queries.get(qid)
         if query is None or (user and query.user != user):
@@ -109,7 +117,7 @@ class RunningQueries:
         self._stop(query, INTERRUPTED)
 
     def time_out(self, query: RunningQuery) -> None:
-        """End a query that took longer than it may."""
+        """Cancel a query that has exceeded the query timeout."""
         if query.qid in self._queries and not query.ended_by:
             self._timed_out += 1
             self._stop(query, TIMED_OUT)
@@ -136,7 +144,7 @@ class RunningQueries:
         ]
 
     def stats(self) -> dict[str, int]:
-        """Counters since the start, with the names of InfluxDB 1.x where it has them."""
+        """Return the query counters since startup, using the InfluxDB 1.x names for counters that InfluxDB also has."""
         return {
             "queriesActive": len(self._queries),
             "queriesExecuted": self._last,
@@ -154,7 +162,7 @@ def row_of(query: QueryActivity) -> Row:
 
 
 def _age_text(age_s: float) -> str:
-    """A duration cut to its greatest unit of s, ms, µs: ``1m5s``, ``305ms``, ``89µs``."""
+    """Format a duration, truncated to its largest unit among s, ms and µs: ``1m5s``, ``305ms``, ``89µs``."""
     age_ns = max(int(age_s * 1e9), 0)
     unit_ns = next((unit for unit in _UNITS_NS if age_ns >= unit), 1)
     return duration_text(age_ns - age_ns % unit_ns)

@@ -1,11 +1,12 @@
-"""Sends a read to one owner of every shard, retries with the next owner where one fails, and gathers the answers.
+"""Sends a read to one owner of each shard, fails over to other owners, and gathers the responses.
 
-An owner that fails is replaced by the next one at once, for its shards alone. When a shard has no owner left the query
-fails and names it, or leaves it out and says so where the client allows that.
+If an owner fails, only its shards are retried, immediately, on the next owner. If a shard has no owner left, the query
+fails with an error that identifies the shard, or omits the shard with a warning if the client allows partial results.
 
-An owner whose replica may be missing points refuses the read. If all reachable owners refuse, one of them first fetches
-the requested range from a majority, as in a quorum read. If that fails or is slow, the result has a warning. If the
-response has already started without the warning, the query waits for the repair, and fails if the repair fails.
+An owner whose replica may be missing points rejects the read. If all reachable owners reject it, one of them first
+fetches the requested range from a majority, as in a quorum read. If that repair fails or is slow, the result has a
+warning. If the response has already started without the warning, the query waits for the repair, and fails if the
+repair fails.
 """
 
 from __future__ import annotations
@@ -73,7 +74,7 @@ class WhenBehind(enum.StrEnum):
 
     REFUSE = "others=1"
     READ = "repaired=1"
-    """The coordinator has had the replica repaired, or warns its client."""
+    """The coordinator has already had the replica repaired, or will warn its client."""
     REPAIR = ""
     """Coordinators of versions 0.1.0 and 0.2.0 leave the repair to the owner."""
 
@@ -81,20 +82,23 @@ class WhenBehind(enum.StrEnum):
 _UNKNOWN_KIND = "unknown kind of read request"
 """The error that 0.1.0 returns for ``rows``, and 0.1.0 and 0.2.0 for ``aggregates`` and ``query``."""
 _REFRESH_TIMEOUT_S = 2.0
-"""How long to wait for newer metadata after a node answered that it does not own a shard any more."""
+"""How long to wait for newer metadata after a node responds that it no longer owns a shard."""
 _REPAIR_TIMEOUT_S = 2.0
 _SKIP_REPAIRS_S = 30.0
 """After a timeout, queries skip the repair for this long, so that they do not add to the load of a busy cluster."""
 _SLOW_REPAIR = "the comparison takes too long"
 _MOST_CORRECTIONS = 5
-"""How often an owner is asked again for a shard because another one of the same request had moved: many may move one
-after another."""
+"""The maximum number of times a shard is retried on an owner because another shard in the same request had moved.
+
+Several shards may move in succession.
+"""
 
 
 class ShardsRequest(msgspec.Struct, frozen=True):
-    """One read of some shards of one (database, policy); ``plan`` is encoded only for other nodes.
+    """A read of shards that belong to one retention policy.
 
-    ``min_ns``, ``max_ns``: the times that are read, both included.
+    ``plan`` is encoded only if it is sent to another node. ``min_ns`` and ``max_ns`` are the inclusive time range to
+    read.
     """
 
     request: ReadRequest
@@ -104,7 +108,7 @@ class ShardsRequest(msgspec.Struct, frozen=True):
     max_ns: int = MAX_TIME_NS
 
     def measurements(self) -> frozenset[str] | None:
-        """Names of the measurements that are read; None where they are not known by name."""
+        """Return the names of the measurements to read, or None if the request does not list them all by name."""
         if self.plan is not None and not self.request.names:
             key = (self.request.database, self.request.policy)
             found = [source for source in self.plan.sources if (source.database, source.policy) == key]
@@ -117,7 +121,7 @@ Answers = list["OwnerAnswer"]
 
 
 class LocalRead(Protocol):
-    """Reads shards of this node."""
+    """A callable that reads local shards."""
 
     def __call__(
         self, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation, *, refuse_behind: bool

@@ -1,1 +1,1 @@
-"""Reads the shards of this node for any coordinator: ``shards`` finds them, and ``executor`` reads them."""
+"""Reads local shards for any coordinator: ``shards`` finds them, and ``executor`` reads them."""

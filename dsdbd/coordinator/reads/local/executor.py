@@ -1,6 +1,6 @@
-"""Reads this node's own shards for queries of any coordinator: their schema, or their part of an answer.
+"""Reads schemas and partial results from local shards on behalf of any coordinator.
 
-An answer that may be missing rows is refused, and the coordinator asks another owner of the shard.
+If a result may be missing rows, the read is rejected and the coordinator retries on another owner of the shard.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class LocalExecutor:
         self._storage = storage
 
     def shards(self, places: Sequence[ShardPlace]) -> FoundShards:
-        """Return the readers of some shards. Raises ShardUnavailable while the storage opens."""
+        """Return readers for the given shards. Raises ShardUnavailable while storage is still opening."""
         store = self._storage.opened
         if store is None:
             raise ShardUnavailable(self._storage.refusal)
@@ -58,16 +58,16 @@ class LocalExecutor:
     def run(
         self, request: ReadRequest, shards: FoundShards, cancelled: Cancellation, plan: SelectPlan | None = None
     ) -> OwnerAnswer:
-        """Return the response to a read request, which is empty if it has more rows than the request allows.
+        """Return the response to a read request. The response is empty if it would exceed the request's row limit.
 
-        ``plan``: the plan of the request, if it is already decoded. Raises NotOwner, ShardUnavailable, RequestError and
+        ``plan`` is the request's plan, if it is already decoded. Raises NotOwner, ShardUnavailable, RequestError or
         QueryCancelled.
         """
         with self._complete_or_refused(shards):
             return self._read(request, shards.sets, cancelled, plan)
 
     def stream(self, plan: SelectPlan, places: Sequence[ShardPlace], cancelled: Cancellation) -> Iterator[Any]:
-        """The rows of a plan with one source as record batches, while they are used. Raises as ``run`` does."""
+        """Lazily yield the rows of a single-source plan as record batches. Raises the same errors as ``run``."""
         with self._complete_or_refused(shards := self.shards(places)):
             source = (plan.sources[0].database, plan.sources[0].policy)
             readers = self._with_limits(plan, source, shards.sets, cancelled)
@@ -112,7 +112,7 @@ class LocalExecutor:
     def _with_limits(
         self, plan: SelectPlan, source: tuple[str, str], readers: Sequence[ShardSet], cancelled: Cancellation
     ) -> Sequence[query.ShardReader]:
-        """The shards with the limits of the settings for a SELECT. Raises RequestError for too many series."""
+        """Return readers that enforce the configured SELECT limits. Raises RequestError for too many series."""
         settings = self._node.config.cluster
         if settings.max_select_series:
             most = settings.max_select_series
@@ -146,7 +146,7 @@ class _CompletenessCheck:
         self._damages = self._count_damages()
 
     def _count_damages(self) -> dict[int, int]:
-        """Return how often files of shards with other owners were found to be corrupt, by shard ID."""
+        """Return the corruption count of each replicated shard, keyed by shard ID."""
         if not self._shared or self._store is None:
             return {}
         return {shard.shard_id: shard.damages for shard in map(self._store.shard, self._shared) if shard is not None}

@@ -1,6 +1,6 @@
-"""LocalShards: the shards of this node that a query reads, found once as long as nothing changes them.
+"""Finds the local shards that a query reads, and caches the lookup until the shards change.
 
-A small question about years of weekly shards would otherwise spend most of its time on finding them.
+Without the cache, a small query over years of weekly shards would spend most of its time finding the shards.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ _MOST_KNOWN = 64
 
 
 class FoundShards(NamedTuple):
-    """Shards in the metadata, and the readers of the shards that have points.
+    """The shards that a query covers, with readers for the shards that contain points.
 
-    ``sole_owner_in`` is a state of the metadata in which this node is known to be the only owner of each shard.
+    ``sole_owner_in`` is a metadata state in which this node is known to be the only owner of each shard.
     """
 
     places: tuple[ShardPlace, ...]
@@ -36,7 +36,7 @@ class FoundShards(NamedTuple):
 
 
 class LocalShards:
-    """Finds the shards of one node for queries on its event loop."""
+    """Finds local shards for queries. Must be used on the event loop."""
 
     def __init__(self, node: LocalNode, storage: LocalStore, health: ReplicaHealth) -> None:
         self._node = node
@@ -45,7 +45,7 @@ class LocalShards:
         self._state: MetaState | None = None
 
     def find(self, database: str, policy: str, min_ns: int, max_ns: int) -> FoundShards | None:
-        """The shards with times of a range; None where one cannot be read on this node.
+        """Return the shards that overlap a time range, or None if any of them cannot be read locally.
 
         Raises NotFound.
         """
@@ -71,7 +71,7 @@ class LocalShards:
 
 
 def shard_sets(store: Store, places: Iterable[ShardPlace]) -> list[ShardSet]:
-    """The shards at these places that hold any points."""
+    """Return readers for the given shards, skipping shards that have no local data."""
     found = [(store.shard(place.shard.id), place.group) for place in places]
     spans = (ShardSpan(shard, of.start_ns, of.end_ns) for shard, of in found if shard is not None)
     return ShardSet.group(spans, store.measurement_cache)
