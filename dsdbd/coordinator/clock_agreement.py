@@ -17,10 +17,10 @@ def clock_disagreement(detector: FailureDetector) -> str:
     """
     agreed = detector.agreed_time()
     if agreed is None:
-        return "too few nodes answer to tell the time, and one clock alone may be wrong"
+        return "too few nodes are reachable to verify the time, and a single clock may be wrong"
     if not agreed.is_certain:
         problems = "; ".join(detector.clock_problems())
-        return f"no majority of the nodes agrees on the time: {problems}; set the clocks right"
+        return f"no majority of the nodes agrees on the time: {problems}; synchronize the clocks"
     return ""
 
 
@@ -31,7 +31,7 @@ def clock_problem(node: LocalNode, detector: FailureDetector, versions: VersionC
     """
     if len(node.members) == 1 and versions.has_jumped():
         return (
-            "less than ten minutes ago this machine's clock was set, or was more than a day from the last write when "
-            "this node started, and it may be wrong"
+            "this host's clock may be wrong: within the last ten minutes it was changed, or it differed from the "
+            "last write by more than a day when this node started"
         )
     return clock_disagreement(detector)

@@ -153,7 +153,7 @@ class ClusterStatus:
                 raw = await self._node.peers.call(address, "GET", path, timeout_s=_ASK_TIMEOUT_S)
             return decode_json(raw, StatusAnswer)
         except TimeoutError:
-            return f"no answer within {_ASK_TIMEOUT_S:g}s"
+            return f"no response within {_ASK_TIMEOUT_S:g}s"
         except (DSDBError, msgspec.MsgspecError) as error:
             return str(error)
 
@@ -163,7 +163,7 @@ def _broken_links(unreached: Iterable[tuple[str, str]], rows: Collection[dict[st
     down = {row["tcp_addr"] for row in rows if row["state"] == "down" or row["paused_s"]}
     paused = {row["tcp_addr"] for row in rows if row["paused_s"]}
     return [
-        f"{one} does not reach {other}: mend the network between them"
+        f"{one} cannot reach {other}: check the network between them"
         for one, other in unreached
         if other not in down and one not in paused
     ]
@@ -257,15 +257,15 @@ def _silence(row: Mapping[str, Any], reason: str) -> str:
     """Return the problem message for an unreachable node."""
     number = row["data_id"] or row["meta_id"]
     end = f"dsdb node replace {number} NEW" if number else f"dsdb node remove {row['query_id']}"
-    return f"{row['tcp_addr']} does not answer: {reason}; start it, or if it is lost: {end}"
+    return f"{row['tcp_addr']} is unreachable: {reason}; start it, or if it is permanently lost, run: {end}"
 
 
 def _pause(row: Mapping[str, Any]) -> str:
     """Return the notice for a paused node."""
-    now = "and does not answer" if row["state"] == "down" else "and gets no new shards"
+    now = "and is unreachable" if row["state"] == "down" else "and receives no new shards"
     return (
-        f"{row['tcp_addr']} is paused for another {time_left(row['paused_s'])} {now}; "
-        f"dsdb node resume {row['data_id'] or row['meta_id'] or row['query_id']} ends that"
+        f"{row['tcp_addr']} is paused for another {time_left(row['paused_s'])} {now}; to end the pause, run: dsdb "
+        f"node resume {row['data_id'] or row['meta_id'] or row['query_id']}"
     )
 
 

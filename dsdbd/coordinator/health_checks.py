@@ -53,10 +53,12 @@ class ShardCounts(NamedTuple):
         """Return a message for administrators about each kind of shard problem."""
         found = []
         if self.unavailable:
-            found.append(f"{_have(self.unavailable)} no owner that answers: {shard_list(self.unavailable)}")
+            found.append(f"{_have(self.unavailable)} no reachable owner: {shard_list(self.unavailable)}")
         if self.under_replicated:
             have = _have(self.under_replicated)
-            found.append(f"{have} fewer copies that answer than they should: {shard_list(self.under_replicated)}")
+            found.append(
+                f"{have} fewer reachable replicas than the replication factor: {shard_list(self.under_replicated)}"
+            )
         if self.unwritable:
             found.append(
                 f"{_have(self.unwritable)} too few reachable owners for the consistency level of the retention policy, "
@@ -154,7 +156,8 @@ class HealthChecks:
             yield Check(
                 "partition",
                 WARN,
-                f"this node reaches {others - len(silent)} of {others} other nodes: it is cut off, or they are down",
+                f"this node can reach only {others - len(silent)} of {others} other nodes: either the network is "
+                "partitioned or the remaining nodes are down",
             )
         for address, reason in sorted(silent.items()):
             if address not in paused.values():
@@ -167,18 +170,20 @@ class HealthChecks:
         """Return a message that explains why there is no Raft leader and lists any unreachable meta nodes."""
         raft = self._node.metadata.raft
         if raft is None:
-            return "no meta node answers with a leader; metadata cannot change, stored points are served"
+            return "no meta node reports a leader; metadata cannot be changed, but stored points can still be queried"
         status = raft.status()
         if status.removed:
-            return "this node no longer has a vote and is about to follow the current voters; no action is required"
+            return "this node is no longer a voter and is about to follow the current voters; no action is required"
         if not status.is_voter:
-            return f"this node has no vote, and no leader contacts it; the voters it knows: {', '.join(status.voters)}"
+            return (
+                f"this node is not a voter and has no contact with a leader; known voters: {', '.join(status.voters)}"
+            )
         missing = [peer.address for peer in status.peers if not peer.connected and peer.address in status.voters]
         have = len(status.voters) - len(missing)
-        sentence = f"the meta nodes have no leader: {have} of {len(status.voters)} answer"
+        sentence = f"the meta nodes have no leader: {have} of {len(status.voters)} voters are reachable"
         if not missing:
-            return f"{sentence}; an election is under way"
-        return f"{sentence}; start the missing ones or mend the network: {', '.join(missing)}"
+            return f"{sentence}; an election is in progress"
+        return f"{sentence}; start the missing nodes or check the network: {', '.join(missing)}"
 
     def why_not_ready(self, purpose: str) -> str:
         """Return the reason why this node is not ready for requests, or an empty string if it is ready.
@@ -201,5 +206,5 @@ class HealthChecks:
             store = self._storage.opened
             return next(iter([] if store is None else store.log_problems()), "")
         if self._detector.is_cut_off() and count_shards(node.metadata.state, self._detector.down()).unavailable:
-            return "this node is cut off from most others, and shards have no owner that it reaches"
+            return "this node cannot reach most other nodes, and some shards have no reachable owner"
         return ""

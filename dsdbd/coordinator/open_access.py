@@ -28,15 +28,16 @@ def notices(config: Config, state: MetaState) -> Iterator[str]:
     if is_open and sql is not None and (sql.has_own_host or not http.enabled) and _beyond_loopback(("", sql.address)):
         port = split_address(sql.address)[1]
         yield (
-            f"SQL at {sql.address} is open: everybody who reaches it may read all points. Create an administrator and "
-            f'set [http] auth-enabled = true, or keep it on this machine with {sql.setting} = "127.0.0.1:{port}"'
+            f"SQL at {sql.address} is open: anyone who can connect can read all data. Create an administrator and "
+            f"set [http] auth-enabled = true, or restrict SQL to localhost with {sql.setting} = "
+            f'"127.0.0.1:{port}"'
         )
     if not http.enabled:
         return
     if http.auth_enabled and 0 < len(http.shared_secret.encode()) < _MIN_SECRET_BYTES:
         yield (
-            "[http] shared-secret is short: who has a token can find it out, and log in as anybody. Take one that "
-            "'openssl rand -hex 32' prints"
+            "[http] shared-secret is too short: anyone with a token can brute-force the secret and log in as any "
+            "user. Generate a longer secret with 'openssl rand -hex 32'"
         )
     # An address without an explicit host binds to the HTTP API's host.
     further = {one.setting: one.address for one in further_addresses(config) if one.has_own_host}
@@ -49,13 +50,13 @@ def notices(config: Config, state: MetaState) -> Iterator[str]:
         if config.cluster_file is not None:
             closed += f" in {config.source or 'dsdb.conf'}, which overrides the cluster file"
         yield (
-            f"the API at {where} is open: everybody who reaches it may read, write and drop everything. Create an "
-            f"administrator and set [http] auth-enabled = true, or keep the API on this machine with {closed}"
+            f"the API at {where} is open: anyone who can connect can read, write and drop all data. Create an "
+            f"administrator and set [http] auth-enabled = true, or restrict the API to localhost with {closed}"
         )
     elif where and not lookups.has_admin(state):
         yield (
-            f"the API at {where} has no administrator yet: whoever reaches it first may become one. Create yours now, "
-            "with CREATE USER … WITH ALL PRIVILEGES"
+            f"the API at {where} has no administrator yet: the first client to connect can create one. Create an "
+            "administrator now with CREATE USER … WITH ALL PRIVILEGES"
         )
 
 

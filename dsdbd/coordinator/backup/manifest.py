@@ -226,7 +226,9 @@ def decode_manifest(data: bytes) -> Manifest:
     if manifest.sha256:
         found = hashlib.sha256(_with_digest(data, manifest.sha256, "")).hexdigest()
         if found != manifest.sha256:
-            raise CorruptData(f"it was changed since it was written: its bytes have the SHA-256 {found}")
+            raise CorruptData(
+                f"checksum mismatch: the manifest was modified after it was written (actual SHA-256: {found})"
+            )
     return manifest
 
 
@@ -234,7 +236,7 @@ def _parse_manifest(data: bytes) -> Manifest:
     try:
         found = decode_json(data, _FormatOnly).format
         if found != FORMAT:
-            raise CorruptData(f"it has format {found}; this version of dsdbd reads format {FORMAT}")
+            raise CorruptData(f"unsupported manifest format {found}; this version of dsdbd reads format {FORMAT}")
         return decode_json(data, Manifest)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
         raise CorruptData(str(error)) from error
@@ -256,7 +258,7 @@ def describe(state: MetaState, scope: Scope, version: str, now_ns: int) -> Conte
     Users are included only in a backup of the whole cluster. Raises NotFound or RequestError.
     """
     if scope.retention and not scope.database:
-        raise RequestError("a retention policy is backed up with its database: name both")
+        raise RequestError("a database must be specified to back up a retention policy")
     databases = [lookups.database(state, scope.database)] if scope.database else list(state.databases.values())
     policy = lookups.policy(state, scope.database, scope.retention).name if scope.retention else ""
     shards = [
@@ -346,7 +348,10 @@ def chosen_shards(manifest: Manifest, scope: Scope) -> list[ShardRecord]:
     """Return the shards of a backup that are within ``scope``. Raises NotFound."""
     names = [database.name for database in manifest.databases]
     if scope.database and scope.database not in names:
-        raise NotFound(f'the backup holds no database "{scope.database}"; it holds {", ".join(names) or "none"}')
+        raise NotFound(
+            f'the backup does not contain database "{scope.database}"; available databases: '
+            f"{', '.join(names) or 'none'}"
+        )
     policies = [
         policy.name
         for database in manifest.databases
@@ -355,8 +360,8 @@ def chosen_shards(manifest: Manifest, scope: Scope) -> list[ShardRecord]:
     ]
     if scope.retention and scope.retention not in policies:
         raise NotFound(
-            f'the backup holds no retention policy "{scope.retention}" of database "{scope.database}"; '
-            f"it holds {', '.join(policies) or 'none'}"
+            f'the backup does not contain retention policy "{scope.retention}" of database '
+            f'"{scope.database}"; available retention policies: {", ".join(policies) or "none"}'
         )
     found = [
         shard
@@ -367,5 +372,7 @@ def chosen_shards(manifest: Manifest, scope: Scope) -> list[ShardRecord]:
     ]
     if scope.shard and not found:
         ids = ", ".join(str(shard.id) for shard in manifest.shards[:20]) or "none"
-        raise NotFound(f"the backup holds no shard {scope.shard} there; it holds {ids}")
+        raise NotFound(
+            f"the selected part of the backup does not contain shard {scope.shard}; shards in the backup: {ids}"
+        )
     return found

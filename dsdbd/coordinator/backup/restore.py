@@ -84,7 +84,7 @@ class Restore:
         conflicts = await asyncio.to_thread(_conflicts, state, wanted, names)
         if conflicts:
             raise FieldTypeConflict(
-                "nothing was restored, because fields have another type here: "
+                "nothing was restored because field types in the backup conflict with this cluster: "
                 + "; ".join(conflicts[:_SHOWN_CONFLICTS])
                 + ("; and more" if len(conflicts) > _SHOWN_CONFLICTS else "")
                 + '. Restore the database under a new name with "-newdb".'
@@ -124,7 +124,7 @@ class Restore:
         batch = await self._decode(body)
         place = self._node.shards.get(shard_id)
         if place is None or self._node.data_id not in place.shard.owners:
-            raise ShardUnavailable(f"this node is no owner of shard {shard_id}")
+            raise ShardUnavailable(f"this node is not an owner of shard {shard_id}")
         try:
             return await asyncio.to_thread(self._compare_here, place, batch.points)
         except OSError as error:
@@ -149,7 +149,7 @@ class Restore:
             await metadata.propose(command)
             done.made.append(f"database {name}")
         else:
-            done.kept.append(f"database {name} is there already; restored points are added to those it holds")
+            done.kept.append(f"database {name} already exists; restored points are added to its existing data")
         for policy in database.policies:
             needed = needed_policy(metadata.state, name, policy, fresh=command is not None)
             if needed is not None:
@@ -157,7 +157,8 @@ class Restore:
                 done.made.append(f"retention policy {name}.{policy.name}")
             elif differs(lookups.policy(metadata.state, name, policy.name), policy):
                 done.kept.append(
-                    f"retention policy {name}.{policy.name} stays as it is; in the backup it has other durations"
+                    f"retention policy {name}.{policy.name} is left unchanged, although its durations differ from "
+                    "the backup"
                 )
             await self._register_fields(name, policy)
 
@@ -178,7 +179,7 @@ class Restore:
             for needed_command in needed:
                 await metadata.propose(needed_command)
             done.made.extend([f"user {user.name}"] if needed else [])
-            done.kept.extend([] if needed else [f"user {user.name} stays as it is"])
+            done.kept.extend([] if needed else [f"user {user.name} already exists and is left unchanged"])
 
     # --- rows
 
@@ -186,12 +187,14 @@ class Restore:
         try:
             batch = await asyncio.to_thread(decode_batch, body)
         except DSDBError as error:
-            raise RequestError(f"the points cannot be read: {error.message}") from error
+            raise RequestError(f"cannot decode the points: {error.message}") from error
         if any(len(part) and part.versions is None for part in batch.points):
-            raise RequestError("the points have no versions; send them as dsdb restore does")
+            raise RequestError("the points have no versions; use dsdb restore to send them")
         newest = max((part.newest_version(0) for part in batch.points), default=0)
         if newest > _MOST_VERSION:
-            raise RequestError(f"the points have version {newest}, which no clock gives: the backup is damaged")
+            raise RequestError(
+                f"the points have version {newest}, which is too far in the future: the backup is corrupt"
+            )
         return batch
 
     async def _compare_at_owner(self, shard: Shard, parts: Sequence[Points]) -> Compared:

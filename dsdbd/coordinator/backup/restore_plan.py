@@ -54,7 +54,9 @@ def target_name(wanted: Preparation, database: DatabaseEntry) -> str:
     if not wanted.new_database:
         return database.name
     if len(wanted.databases) != 1:
-        raise RequestError("a new name can be given to one database only: name the database to restore")
+        raise RequestError(
+            "a new name can be used only when restoring a single database; specify the database to restore"
+        )
     return wanted.new_database
 
 
@@ -113,8 +115,10 @@ def field_conflicts(state: MetaState, name: str, policy: Policy) -> list[str]:
     for measurement, fields in policy.fields.items():
         known = found.schema.get(measurement) or {}
         conflicts += [
-            f'field "{field}" of measurement "{measurement}" in {name}.{found.name} is {known[field].value}, '
-            f"in the backup {kind.value}"
+            (
+                f'field "{field}" of measurement "{measurement}" is {known[field].value} in {name}.{found.name} '
+                f"but {kind.value} in the backup"
+            )
             for field, kind in fields.items()
             if known.get(field, kind) is not kind
         ]

@@ -123,7 +123,7 @@ class BackupSource:
         await reach_index(node, wanted.index, node.config.cluster.shard_mapper_timeout_s / 2)
         place = node.shards.get(wanted.shard_id)
         if place is None or node.data_id not in place.shard.owners:
-            raise ShardUnavailable(f"this node is no owner of shard {wanted.shard_id}")
+            raise ShardUnavailable(f"this node is not an owner of shard {wanted.shard_id}")
         store = self._storage.require()
         try:
             digests = await asyncio.to_thread(_digests, store, place)

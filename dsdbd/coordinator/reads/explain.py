@@ -99,7 +99,7 @@ async def explain(
         f"  looking up fields and tags: {_milliseconds(schemas_s - started_s)}",
         f"  planning: {_milliseconds(planned_s - schemas_s)}",
         f"  reading and computing: {_milliseconds(ended_s - planned_s)}",
-        f"  answer: {rows} rows of {series} series in {parts} parts",
+        f"  result: {rows} rows of {series} series in {parts} parts",
     ]
     lines += [
         f"  {_request_text(node, owner, kind, requests)}" for (owner, kind), requests in sorted(timer.requests.items())
@@ -136,20 +136,20 @@ def _shard_lines(node: LocalNode, reads: SelectExecutor, nested: NestedPlan, sou
             group = place.group
             times = f"{format_rfc3339nano(group.start_ns)} to {format_rfc3339nano(group.end_ns)}"
             owners = ", ".join(map(str, place.shard.owners))
-            lines.append(f"shard {place.shard.id}, {times}: asked of {_node_text(node, owner)}, owners {owners}")
+            lines.append(f"shard {place.shard.id}, {times}: read from {_node_text(node, owner)}, owners {owners}")
     more = len(lines) - MAX_EXPLAINED_SHARDS
     return lines if more <= 0 else [*lines[:MAX_EXPLAINED_SHARDS], f"{more} more shards"]
 
 
 def _node_text(node: LocalNode, owner: int) -> str:
-    return f"node {owner} (this one)" if owner == node.data_id else f"node {owner}"
+    return f"node {owner} (local)" if owner == node.data_id else f"node {owner}"
 
 
 def _request_text(node: LocalNode, owner: int, kind: str, requests: _RequestStats) -> str:
-    came = f"{requests.size_bytes} bytes came" if requests.size_bytes else f"{requests.rows} partial rows"
+    came = f"{requests.size_bytes} bytes received" if requests.size_bytes else f"{requests.rows} partial rows"
     return (
-        f"{_node_text(node, owner)}: {kind} asked {requests.times} times of {len(requests.shards)} shards, "
-        f"{_milliseconds(requests.waited_s)} in all, {came}"
+        f"{_node_text(node, owner)}: {requests.times} {kind} requests for {len(requests.shards)} shards, "
+        f"{_milliseconds(requests.waited_s)} in total, {came}"
     )
 
 

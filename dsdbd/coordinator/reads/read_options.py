@@ -40,7 +40,7 @@ def parse_read_level(text: str) -> ReadLevel:
     """Parse the ``consistency`` parameter of a query. Raises RequestError."""
     found = _LEVELS.get(text.lower())
     if found is None:
-        raise RequestError(f'invalid consistency level "{text}" of a query (use one, quorum or linearizable)')
+        raise RequestError(f'invalid consistency level "{text}" for a query (use one, quorum or linearizable)')
     return found
 
 

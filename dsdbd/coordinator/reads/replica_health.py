@@ -91,7 +91,7 @@ class ReplicaHealth:
             await repair.crashed_coordinators.wait_for(places)
             is_behind = refuse_behind and any(map(repair.crashed_coordinators.may_miss_writes, shared))
         if is_behind:
-            raise CopyBehind(f"data node {node.data_id} is still comparing its replicas with those of other owners")
+            raise CopyBehind(f"data node {node.data_id} is still comparing its replicas with the other owners")
         await self._takeovers.wait_for(places, node.config.cluster.shard_mapper_timeout_s / 2)
 
     def _is_clean(self, owner: int, place: ShardPlace) -> bool:

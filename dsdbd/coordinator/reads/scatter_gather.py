@@ -86,7 +86,7 @@ _REFRESH_TIMEOUT_S = 2.0
 _REPAIR_TIMEOUT_S = 2.0
 _SKIP_REPAIRS_S = 30.0
 """After a timeout, queries skip the repair for this long, so that they do not add to the load of a busy cluster."""
-_SLOW_REPAIR = "the comparison takes too long"
+_SLOW_REPAIR = "the comparison is taking too long"
 _MOST_CORRECTIONS = 5
 """The maximum number of times a shard is retried on an owner because another shard in the same request had moved.
 

@@ -92,7 +92,7 @@ class LocalExecutor:
             with catalogs.in_use():
                 listed = [CatalogReader(reader, catalogs) for reader in readers]
                 return query.show_partial(statement, listed, request.now_ns, cancelled)
-        raise RequestError(f"unknown kind of read request {request.kind!r}; run equal versions on all nodes")
+        raise RequestError(f"unknown kind of read request {request.kind!r}; run the same version on all nodes")
 
     def _run_plan(
         self, request: ReadRequest, plan: SelectPlan, readers: Sequence[ShardSet], cancelled: Cancellation
@@ -167,7 +167,7 @@ class _CompletenessCheck:
                 raise node.shards.not_owner(place.shard.id)
         for shard_id, count in self._count_damages().items():
             if count > self._damages.get(shard_id, 0):
-                raise ShardUnavailable(f"data node {own} found a file of shard {shard_id} damaged while it was read")
+                raise ShardUnavailable(f"data node {own} found a corrupt file while reading shard {shard_id}")
 
 
 def _measurement_filters(request: ReadRequest) -> list[Any]:
