@@ -1,4 +1,4 @@
-"""The services of one node, for those that use many of them: the HTTP API, statements and background jobs."""
+"""A container for a node's services, used by the HTTP API, statement execution and background jobs."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 
 class Services(msgspec.Struct, frozen=True):
-    """Every service of a node, complete from the start, whether the node is a member yet or not."""
+    """All services of a node. Every service exists from startup, even before the node joins a cluster."""
 
     node: LocalNode
     marks: DiskMarks

@@ -126,16 +126,16 @@ class LocalRead(Protocol):
     def __call__(
         self, part: ShardsRequest, places: Sequence[ShardPlace], cancelled: Cancellation, *, refuse_behind: bool
     ) -> Awaitable[OwnerAnswer]:
-        """``refuse_behind``: raise CopyBehind if a replica may be missing points."""
+        """Read the given shards. If ``refuse_behind`` is true, raise CopyBehind for a possibly stale replica."""
 
 
 class _Failures(msgspec.Struct):
-    """The owners that failed for one read.
+    """Records the owners that have failed during one read.
 
-    ``tried``: owners that failed, by shard. ``reasons``: why the last one did, by shard. ``corrected``: (owner, shard
-    id) of requests that were refused because another shard in them has moved; the shards that did not move are asked
-    for again. ``behind``: (owner, shard id) of replicas that may miss points; they are repaired and asked again if
-    no other owner responds.
+    ``tried`` maps each shard ID to the owners that failed, and ``reasons`` maps it to the last error message.
+    ``corrected`` counts, per (owner, shard ID), the requests that were rejected because another shard in the request
+    had moved; the shards that did not move are requested again. ``behind`` holds the (owner, shard ID) of possibly
+    stale replicas, which are repaired and retried if no other owner responds.
     """
 
     tried: dict[int, set[int]] = msgspec.field(default_factory=dict)
@@ -143,10 +143,10 @@ class _Failures(msgspec.Struct):
     corrected: Counter[tuple[int, int]] = msgspec.field(default_factory=Counter)
     behind: set[tuple[int, int]] = msgspec.field(default_factory=set)
     overloaded: set[int] = msgspec.field(default_factory=set)
-    """The shards of which an owner was reachable but had no capacity."""
+    """The IDs of shards for which an owner was reachable but overloaded."""
 
     def note(self, owner: int, places: Iterable[ShardPlace], error: Unavailable) -> None:
-        """Note that an owner failed for these shards."""
+        """Record that a read of the given shards failed on an owner."""
         for place in places:
             shard_id = place.shard.id
             self.reasons[shard_id] = error.message
@@ -161,7 +161,7 @@ class _Failures(msgspec.Struct):
 
 
 class ScatterGather:
-    """Reads shards of all nodes for one coordinator. ``read_locally`` reads those of this node."""
+    """Reads shards from their owners on behalf of a coordinator. ``read_locally`` reads the local shards."""
 
     def __init__(
         self,
@@ -177,9 +177,10 @@ class ScatterGather:
         self._skip_repairs_until_s = float("-inf")
 
     async def gather(self, part: ShardsRequest, cancelled: Cancellation) -> Answers:
-        """The answers for all shards of a request: one read of this node's shards, one request to each other owner.
+        """Return the responses for all shards of a request, using one local read and one request per remote owner.
 
-        Raises ShardUnavailable where a shard has no owner that answers, and what an owner refuses.
+        Raises ShardUnavailable if a shard has no reachable owner. If an owner rejects the request, its error is
+        propagated.
         """
         try:
             return await self._gather(part, part.places, _Failures(), cancelled)
@@ -194,7 +195,7 @@ class ScatterGather:
             raise
 
     async def gather_schemas(self, part: ShardsRequest, cancelled: Cancellation) -> dict[str, query.MeasurementSchema]:
-        """Return the merged responses to a schema request. Raises like ``gather``."""
+        """Return the merged responses to a schema request. Raises the same errors as ``gather``."""
         answers = await self.gather(part, cancelled)
         return query.merge_schemas(query.decode_schema(raw) for raw in answers if isinstance(raw, bytes))
 
@@ -206,7 +207,7 @@ class ScatterGather:
         cancelled: Cancellation,
     ) -> Answers:
         chosen = self._choose_untried(places, failures, cancelled)
-        # The other nodes get their requests before this node starts to read its own shards.
+        # Send the remote requests before starting to read the local shards.
         owners = sorted(chosen, key=lambda owner: owner == self._node.data_id)
         answer = [self._ask_or_next_owner(owner, part, chosen[owner], failures, cancelled) for owner in owners]
         results = await cancelled.guard(asyncio.gather(*answer, return_exceptions=True))
@@ -225,7 +226,7 @@ class ScatterGather:
         failures: _Failures,
         cancelled: Cancellation,
     ) -> Answers:
-        """The answer of one owner, or those of the next ones when it fails."""
+        """Read shards from one owner, and fail over to the remaining owners if the read fails."""
         try:
             is_behind = bool(failures.behind) and any((owner, place.shard.id) in failures.behind for place in places)
             answer = self._ask(owner, part, places, cancelled, is_behind=is_behind)
@@ -237,10 +238,10 @@ class ScatterGather:
         return await self._gather(part, places, failures, cancelled)
 
     async def _current_places(self, owner: int, places: Sequence[ShardPlace]) -> list[ShardPlace]:
-        """The shards with their present owners, after an owner answered that it is none any more."""
+        """Return the shards with their current owners, after a node has responded that it is no longer an owner."""
         metadata = self._node.metadata
         if owner != self._node.data_id:
-            # Without newer metadata the owners that this node knows are asked.
+            # If the metadata cannot be refreshed, fall back to the owners that are already known.
             with contextlib.suppress(Unavailable):
                 await metadata.barrier(_REFRESH_TIMEOUT_S)
         return list(lookups.current_places(metadata.state, places))
@@ -248,7 +249,7 @@ class ScatterGather:
     # --- choosing owners
 
     def choose_owners(self, places: Iterable[ShardPlace]) -> dict[int, list[ShardPlace]]:
-        """The owner to read each shard from. Raises ShardUnavailable for a shard without owners."""
+        """Return the shards to read from each owner. Raises ShardUnavailable if a shard has no owners."""
         return self._choose_untried(places, _Failures(), None)
 
     def _choose_untried(
@@ -257,7 +258,7 @@ class ScatterGather:
         failures: _Failures,
         cancelled: Cancellation | None,
     ) -> dict[int, list[ShardPlace]]:
-        """Return the shards to read from each owner, using as few as possible of the owners that have not failed."""
+        """Return the shards to read from each owner, skipping failed owners and using as few owners as possible."""
         candidates: list[tuple[ShardPlace, Sequence[int]]] = []
         for place in places:
             if not failures.reasons and place.shard.owners:
@@ -293,7 +294,10 @@ class ScatterGather:
         *,
         is_behind: bool,
     ) -> OwnerAnswer:
-        """Read shards of one owner, after a repair if it needs one. ``is_behind``: the owner has refused before."""
+        """Read shards from one owner, repairing its replicas first if necessary.
+
+        ``is_behind`` indicates that the owner has already rejected the read because its replica may be stale.
+        """
         options = cancelled.options
         shared = [place for place in places if len(place.shard.owners) > 1]
         if options.level is not ReadLevel.ONE or (is_behind and options.is_too_late_to_warn()):
@@ -317,7 +321,7 @@ class ScatterGather:
         *,
         refuse_behind: bool,
     ) -> OwnerAnswer:
-        """Read shards of this node or another. ``refuse_behind``: raise CopyBehind if points may be missing."""
+        """Read shards from a local or remote owner. With ``refuse_behind``, a stale replica raises CopyBehind."""
         if owner == self._node.data_id:
             return await self._read_locally(part, places, cancelled, refuse_behind=refuse_behind)
         argument = part.request.argument
@@ -328,7 +332,7 @@ class ScatterGather:
         return await self.call(owner, request, refuse_behind=refuse_behind)
 
     async def call(self, owner: int, request: ReadRequest, *, refuse_behind: bool = False) -> bytes:
-        """The answer of another node to a read request. Raises Unavailable, and what the node refuses."""
+        """Send a read request to another node and return the response. Raises Unavailable or the node's error."""
         node = self._node
         peer = lookups.data_node(node.metadata.state, owner)
         if peer is None:
@@ -342,13 +346,13 @@ class ScatterGather:
             if not error.message.startswith(_UNKNOWN_KIND):
                 raise
             if request.kind in ("aggregates", "query"):
-                return b""  # The coordinator falls back to the requests that every version has.
+                return b""  # The coordinator falls back to requests that every version supports.
             raise ShardUnavailable(
                 f"{peer.tcp_addr} runs DSDB 0.1.0, which cannot serve SQL or deletes by value; upgrade it first"
             ) from error
 
     async def repair_own_replicas(self, part: ShardsRequest, options: ReadOptions) -> None:
-        """Try to repair the replicas of this node that may be missing points, before another node reads them."""
+        """Try to repair local replicas that may be missing points, before another node reads them."""
         behind = [one for one in part.places if len(one.shard.owners) > 1 and not self._health.is_clean_locally(one)]
         if behind and (own := self._node.data_id) is not None:
             await self._try_repair(own, part, behind, options)
@@ -375,7 +379,7 @@ class ScatterGather:
     async def _repair(
         self, owner: int, part: ShardsRequest, places: Sequence[ShardPlace], options: ReadOptions
     ) -> None:
-        """Make an owner fetch the requested rows from a majority, or from all owners, once for each statement."""
+        """Make an owner fetch the requested rows from a majority or from all owners, at most once per statement."""
         wanted = ReadRange(part.measurements(), part.min_ns, part.max_ns)
         incomplete = [place for place in places if options.needs_repair(owner, place.shard.id, wanted)]
         if not incomplete:

@@ -1,7 +1,7 @@
-"""Executes SELECT for clients: reads one owner of every shard, near the data, and merges the parts.
+"""Executes SELECT: runs the plan on one owner of each shard and merges the partial results.
 
-An owner that does not answer is replaced by the next one at once. When a shard has no owner left the query fails and
-names it: an answer never misses rows silently.
+If an owner is unreachable, the read fails over to the next owner immediately. If a shard has no owner left, the query
+fails with an error that identifies the shard, so a result is never silently incomplete.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ _FEW_NAMES = 4
 
 
 class _Select(msgspec.Struct, frozen=True):
-    """A statement with its time ranges. ``is_small``: it may be planned on the event loop, and be prefetched."""
+    """A SELECT with its time ranges. If ``is_small``, it may be planned on the event loop and prefetched."""
 
     statement: ast.Select
     now_ns: int
@@ -63,7 +63,7 @@ class _Select(msgspec.Struct, frozen=True):
 
 
 class SelectExecutor:
-    """Executes SELECT statements, and serves the read requests of other coordinators; one per node."""
+    """Executes SELECT statements and serves read requests from other coordinators. Each node has one instance."""
 
     def __init__(self, node: LocalNode, storage: LocalStore, health: ReplicaHealth, repair: AntiEntropy) -> None:
         self._node = node
@@ -80,10 +80,10 @@ class SelectExecutor:
     async def select(
         self, statement: ast.Select, now_ns: int, cancelled: Cancellation
     ) -> AsyncGenerator[AnswerPart, None]:
-        """Return the result of a SELECT whose sources include database and policy, in parts.
+        """Return a generator that yields the result of a fully qualified SELECT in parts.
 
-        Only one part is read ahead, so that nothing accumulates for a slow client. Close the generator if you do not
-        exhaust it. Both raise RequestError, NotFound, ShardUnavailable and QueryCancelled.
+        Only one part is read ahead, so results do not accumulate for a slow client. Close the generator if you do not
+        exhaust it. Both this method and the generator raise RequestError, NotFound, ShardUnavailable or QueryCancelled.
         """
         await self._threads.wait_for_turn(cancelled)
         asked = _Select(statement, now_ns, query.time_parts(statement, now_ns), query.is_small_statement(statement))
@@ -120,7 +120,7 @@ class SelectExecutor:
         return typed
 
     async def run(self, steps: Steps, cancelled: Cancellation) -> AsyncGenerator[AnswerPart, None]:
-        """Perform the steps of a plan, and return its result like ``select``."""
+        """Execute the steps of a plan, and return a generator of result parts, as ``select`` does."""
         return self._stream(steps, await self._advance(steps, cancelled), cancelled)
 
     async def _stream(
@@ -141,7 +141,7 @@ class SelectExecutor:
                     await asyncio.gather(ahead, return_exceptions=True)
 
     async def _advance(self, steps: Steps, cancelled: Cancellation) -> query.Emit | None:
-        """Fetch what the steps need, up to the next part of the answer; None after the last."""
+        """Run fetch steps until the next part of the result is ready. Returns None after the last part."""
         reply: PartialResult | None = None
         while True:
             try:
@@ -153,7 +153,7 @@ class SelectExecutor:
             reply = await self.fetch(step, cancelled)
 
     async def fetch(self, step: query.Fetch, cancelled: Cancellation) -> PartialResult | None:
-        """Return the merged partial result of all shards; None if a node has too many rows."""
+        """Return the merged partial result of all shards, or None if a node exceeded the step's row limit."""
         cancelled.fetches += 1
         if cancelled.fetches > 1:  # Many small fetches must not block the event loop either.
             await self._threads.wait_for_turn(cancelled)
@@ -177,7 +177,7 @@ class SelectExecutor:
     async def _gather(
         self, request: ReadRequest, plan: SelectPlan | None, times: tuple[int, int], cancelled: Cancellation
     ) -> list[OwnerAnswer]:
-        """Return one response for each node that reads shards of an inclusive time range."""
+        """Read the shards that overlap an inclusive time range, and return one response per node."""
         shards = self._all_local(request, times, cancelled)
         if shards is not None:
             try:
@@ -188,12 +188,12 @@ class SelectExecutor:
         return await self._scatter.gather(ShardsRequest(request, places, plan, *times), cancelled)
 
     def _all_local(self, request: ReadRequest, times: tuple[int, int], cancelled: Cancellation) -> FoundShards | None:
-        """Return the shards of a time range if no owner has to be chosen, because this node can read all of them."""
+        """Return the shards in a time range if this node can read all of them locally, and None otherwise."""
         if cancelled.options.level is not ReadLevel.ONE or cancelled.observer is not None:
             return None
         return self.local_shards.find(request.database, request.policy, *times)
 
-    # --- reading the shards of this node
+    # --- reading local shards
 
     async def serve(self, body: bytes, cancelled: Cancellation, when_behind: WhenBehind) -> bytes:
         """Respond to another coordinator's request for shards that this node owns. Raises Unavailable."""
@@ -272,7 +272,7 @@ class SelectExecutor:
     async def _prefetch(
         self, asked: _Select, request: ReadRequest, times: tuple[int, int], cancelled: Cancellation
     ) -> tuple[dict[str, MeasurementSchema], prefetch.Prefetched] | None:
-        """Request the schemas together with the result of a guessed plan; None if that is not possible."""
+        """Request the schemas together with the result of a speculative plan. Returns None if that is not possible."""
         recent = self._recent_schemas.get(request)
         if not recent or not query.is_small_schema(guessed := {(request.database, request.policy): recent}):
             return None
@@ -304,9 +304,9 @@ class SelectExecutor:
         min_ns: int = MIN_TIME_NS,
         max_ns: int = MAX_TIME_NS,
     ) -> dict[str, MeasurementSchema]:
-        """Return the schemas of measurements (None: all) in shards of one retention policy. Raises ShardUnavailable.
+        """Return the schemas of the named measurements (None for all) in shards of one retention policy.
 
-        A quorum read completes the replicas for the given time range.
+        A quorum read first repairs the replicas for the given time range. Raises ShardUnavailable.
         """
         if not places:
             return {}
@@ -315,7 +315,7 @@ class SelectExecutor:
         return await self._scatter.gather_schemas(ShardsRequest(request, places, None, min_ns, max_ns), cancelled)
 
     def owners(self, database: str, policy: str, min_ns: int, max_ns: int) -> dict[int, list[ShardPlace]]:
-        """The owner that a query would ask for each shard with times of a range; raises ShardUnavailable."""
+        """Return the shards in a time range, grouped by the owner that a query would use. Raises ShardUnavailable."""
         return self._scatter.choose_owners(shards_between(self._node.metadata.state, database, policy, min_ns, max_ns))
 
 

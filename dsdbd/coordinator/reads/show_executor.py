@@ -1,4 +1,4 @@
-"""Executes the SHOW statements about stored points: reads a listing from one owner of each shard and merges them."""
+"""Executes SHOW statements that inspect stored data, by merging a listing from one owner of each shard."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The slowest queries that ended at a node within the last hour, to find out why it was busy. Time is an argument.
+"""Records a node's slowest queries of the last hour, to help diagnose high load.
 
-They are kept by sixths of an hour, each with its slowest, so that many slow queries at one time do not hide those of
-other times when they are forgotten.
+Each ten-minute slice retains its slowest queries separately, so that a burst of slow queries does not evict the queries
+from the rest of the hour. The caller supplies the current time.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.running_queries import RunningQuery
 
 SLOW_S = 0.1
-"""Queries that take longer are remembered."""
+"""Only queries that take longer than this are recorded."""
 _HOUR_S = 3600.0
 _SLICES = 6
 
 
 class _Kept(NamedTuple):
-    """Sorted by duration; of equal ones the newer counts as slower."""
+    """A heap entry, ordered by duration. If durations are equal, the newer query ranks as slower."""
 
     duration_s: float
     qid: int
@@ -37,18 +37,18 @@ class _Kept(NamedTuple):
 class _Slice(msgspec.Struct):
     number: int
     slowest: list[_Kept]
-    """A heap: the fastest one is first."""
+    """A min-heap by duration, so the fastest recorded query is first."""
 
 
 class SlowQueries:
-    """The slow queries of one node; for its event loop."""
+    """The slow query history of a node. Must be used on the event loop."""
 
     def __init__(self) -> None:
-        # The last hour touches one slice more than it is long.
+        # The last hour overlaps one extra slice, because the current slice is incomplete.
         self._slices: deque[_Slice] = deque(maxlen=_SLICES + 1)
 
     def add(self, query: RunningQuery, ended: str, now_s: float, now_ns: int) -> None:
-        """Remember a query that ends now if it is among the slowest; only then its text is made."""
+        """Record a finished query if it is among the slowest. The query text is built only in that case."""
         duration_s = now_s - query.started_s
         if duration_s <= SLOW_S:
             return
@@ -72,6 +72,6 @@ class SlowQueries:
         heapq.heappush(slowest, _Kept(duration_s, query.qid, now_s, shown))
 
     def slowest(self, now_s: float) -> tuple[SlowQuery, ...]:
-        """Those that ended within the last hour, the slowest first."""
+        """Return the slowest queries that finished within the last hour, slowest first."""
         recent = [kept for one in self._slices for kept in one.slowest if kept.ended_s > now_s - _HOUR_S]
         return tuple(kept.query for kept in heapq.nlargest(MAX_SLOW_QUERIES, recent))

@@ -1,7 +1,7 @@
-"""Executes a SELECT with subqueries: the inner ones first, on the nodes of their shards; their rows feed the outer one.
+"""Executes a SELECT with subqueries: inner statements run on the shard owners and feed the outer statement.
 
-The rows of a subquery come part by part, and each part is folded into the partial result of the outer statement, so
-that an aggregate of many rows holds few of them.
+Subquery rows arrive in parts, and each part is folded into the outer statement's partial result, so an aggregate over
+many rows holds only a few of them in memory.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 async def parts(
     reads: SelectExecutor, nested: NestedPlan, schemas: Schemas, cancelled: Cancellation
 ) -> AsyncGenerator[AnswerPart, None]:
-    """The answer of a plan. Raises RequestError when it needs more rows in memory than a node may hold."""
+    """Yield the result of a plan in parts. Raises RequestError if it needs too many rows in memory."""
     if not nested.inner:
         async with contextlib.aclosing(await reads.run(query.paginate(nested.plan, schemas), cancelled)) as found:
             async for part in found:
@@ -49,7 +49,7 @@ async def parts(
 def fold(
     collected: PartialCollector, number: int, inner: NestedPlan, blocks: Sequence[SeriesBlock], cancelled: Cancellation
 ) -> None:
-    """Add rows of a subquery to the partial result of the outer statement. Blocks; for a worker thread."""
+    """Fold subquery rows into the outer statement's partial result. Blocks, so call it from a worker thread."""
     for plan, times in zip(collected.plan.by_time(), query.row_ranges(collected.plan, inner.plan), strict=True):
         for shard in query.subquery_shards(blocks, inner, number, SLICE_ROWS, times):
             partial = query.run_partial(plan, query.subquery_source(number), [shard], cancelled)

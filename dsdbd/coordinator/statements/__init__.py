@@ -1,9 +1,9 @@
-"""Runs the statements of InfluxQL: each is a metadata command, a table of the metadata, or a read of the shards.
+"""Executes InfluxQL statements, which change the metadata, list the metadata or read shards.
 
-``executor.execute`` takes every statement. ``ddl`` turns CREATE, ALTER and DROP into metadata commands, with the help
-of ``users`` and ``continuous_queries``; ``undrop`` brings back what was dropped; ``select_into`` writes the rows of a
-SELECT; the ``show_*`` modules answer the SHOW statements that need more than the metadata; ``visibility`` decides
-which statements of other users they list.
+``executor.execute`` is the entry point for all statements. ``ddl`` translates CREATE, ALTER and DROP into metadata
+commands, using ``users`` and ``continuous_queries``. ``undrop`` restores dropped objects, and ``select_into`` writes
+the result of a SELECT. The ``show_*`` modules implement the SHOW statements that need more than the metadata, and
+``visibility`` decides which of other users' statements they list.
 """
 
 from dsdbd.coordinator.statements.context import StatementContext

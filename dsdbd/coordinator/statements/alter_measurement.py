@@ -1,7 +1,7 @@
-"""ALTER MEASUREMENT … RENAME TO: writes the points again under the new name, then deletes the old ones.
+"""ALTER MEASUREMENT … RENAME TO: copies the points to the new name, then deletes the originals.
 
-Both have the version that was chosen before. So points that clients write meanwhile are newer and stay as they are,
-and at every moment each point is there at least once.
+The copies and the delete use a version that is chosen in advance. Points that clients write during the rename therefore
+have newer versions and are unaffected, and every point exists under at least one name at all times.
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ log = structlog.get_logger("query")
 async def alter_measurement(statement: ast.AlterMeasurement, context: StatementContext) -> None:
     """Rename a measurement in every retention policy of the database.
 
-    Raises NotFound, RequestError and as a SELECT, a write and a DELETE do; the points are then still under the old
-    name, and whole.
+    Raises NotFound, RequestError, or any error of a SELECT, a write or a DELETE. If copying fails, all points remain
+    intact under the old name.
     """
     database = context.database_or(None)
     if not statement.new_name:
@@ -44,7 +44,7 @@ async def alter_measurement(statement: ast.AlterMeasurement, context: StatementC
     policies = list(owner.policies.values())
     concerned = await targets.policies_with(statement.name, policies)
     with_new_name = await targets.policies_with(statement.new_name, policies)
-    # The old points are deleted: one that only one owner has would be lost.
+    # Read from all owners: the originals are deleted, so a point that exists on only one replica would be lost.
     with context.cancelled.reading(ReadOptions(ReadLevel.ALL)):
         if not await _has_points(statement.name, concerned, context):
             raise NotFound(f'measurement not found: "{statement.name}"')
@@ -63,7 +63,7 @@ async def alter_measurement(statement: ast.AlterMeasurement, context: StatementC
 async def _keep_former_fields(
     statement: ast.AlterMeasurement, policy: RetentionPolicy, context: StatementContext
 ) -> None:
-    """Register the fields without values under the new name too, so that a delete does not take them for tags."""
+    """Register fields without values under the new name, so that a delete does not mistake them for tags."""
     metadata, database = context.node.metadata, context.database_or(None)
     fields = {key: kind for key, kind in (policy.schema.get(statement.name) or {}).items() if field_of(key) == key}
     current = lookups.policy(metadata.state, database, policy.name)
@@ -99,7 +99,7 @@ def _columns(types: Mapping[str, FieldType]) -> list[ast.Expr]:
 async def _copy(
     statement: ast.AlterMeasurement, policies: list[RetentionPolicy], version: int, context: StatementContext
 ) -> None:
-    """Write the points under the new name, in each policy; where that fails, the copies are deleted again."""
+    """Copy the points to the new name in each retention policy. On failure, delete the copies."""
     database = context.database_or(None)
     copier = SelectInto(context.node, context.services.reader, context.services.writer, as_of=version)
     try:
@@ -114,7 +114,7 @@ async def _copy(
                 await copier.run(select, database=database, now_ns=context.now_ns, cancelled=context.cancelled)
     except BaseException:
         for policy in policies:
-            # Only the copies have this version: points that a client wrote under the new name stay.
+            # Only the copies have this version, so newer points that clients wrote under the new name are preserved.
             try:
                 await context.services.deleter.delete_older(policy, statement.new_name, version + 1)
             except DSDBError as error:

@@ -1,4 +1,4 @@
-"""The request that a statement belongs to, and conversion of tables to rows of an answer."""
+"""The request context of a statement, and helpers that convert tables to result rows."""
 
 from __future__ import annotations
 
@@ -23,9 +23,10 @@ if TYPE_CHECKING:
 
 
 class StatementContext(msgspec.Struct, frozen=True):
-    """The request around a statement. ``database`` and ``policy`` are its parameters, empty when not given.
+    """The request in which a statement runs.
 
-    ``user`` is the name of the authenticated user, None while authentication is off.
+    ``database`` and ``policy`` are request parameters, and are empty if omitted. ``user`` is the name of the
+    authenticated user, or None if authentication is disabled.
     """
 
     services: Services
@@ -41,7 +42,7 @@ class StatementContext(msgspec.Struct, frozen=True):
         return self.services.node
 
     def database_or(self, named: str | None) -> str:
-        """The database a statement names, or the request's; raises RequestError when neither is given."""
+        """Return ``named``, or the request's database if it is empty. Raises RequestError if neither is set."""
         chosen = named or self.database
         if not chosen:
             raise RequestError("database name required")
@@ -49,18 +50,18 @@ class StatementContext(msgspec.Struct, frozen=True):
 
 
 def rows_of(table: Table) -> SeriesRows:
-    """A table of the metadata as rows of an answer."""
+    """Convert a metadata table to result rows."""
     return table_rows(table.name, table.columns, table.rows)
 
 
 def table_rows(name: str, columns: Sequence[str], rows: Sequence[Sequence[object]]) -> SeriesRows:
-    """Rows of plain values as an answer; the type of a column is that of its first value, None is no value."""
+    """Convert rows of Python values to result rows. None becomes null, and a column's first value sets its type."""
     data = tuple(_column([row[position] for row in rows]) for position in range(len(columns)))
     return SeriesRows(name, None, tuple(columns), data, time_column=None)
 
 
 def _column(cells: Sequence[object]) -> Column:
-    """One column; a cell that is None has no value."""
+    """Build a column from Python values, treating None as null."""
     there = [cell is not None for cell in cells]
     valid = None if all(there) else np.array(there, dtype=np.bool_)
     first = next((cell for cell in cells if cell is not None), "")
@@ -80,4 +81,4 @@ _NUMBERS = (
     (int, FieldType.INTEGER, np.int64),
     (float, FieldType.FLOAT, np.float64),
 )
-"""Kinds of plain values, the narrower first: a bool is an int, too."""
+"""Maps Python types to column types. ``bool`` comes first because it is a subclass of ``int``."""

@@ -1,4 +1,4 @@
-"""CREATE and DROP of continuous queries and subscriptions, as commands for the metadata.
+"""Translates CREATE and DROP statements for continuous queries and subscriptions into metadata commands.
 
 ``dsdbd.services.continuous_queries`` runs the queries.
 """
@@ -27,7 +27,7 @@ CHANGES = (ast.CreateContinuousQuery, ast.DropContinuousQuery, ast.CreateSubscri
 
 
 def command_of(statement: ast.Statement, context: StatementContext) -> commands.Command | None:
-    """The command of a statement of ``CHANGES``; None for any other. Raises NotFound or RequestError."""
+    """Return the command for a statement in ``CHANGES``, or None otherwise. Raises NotFound or RequestError."""
     match statement:
         case ast.CreateContinuousQuery(name, database):
             named = with_full_names(statement, context)
@@ -42,10 +42,11 @@ def command_of(statement: ast.Statement, context: StatementContext) -> commands.
 
 
 def with_full_names(statement: ast.CreateContinuousQuery, context: StatementContext) -> ast.CreateContinuousQuery:
-    """The statement with database and policy of every measurement, the target's too, as it is stored and shown.
+    """Return the statement with its sources and target fully qualified, as it is stored and displayed.
 
-    A missing name is the statement's database and the policy of the request, or the default one of the moment: a later
-    change of the default does not move the data that a continuous query reads and writes, as in InfluxDB 1.x.
+    The database defaults to the statement's database. The retention policy defaults to the request's retention policy,
+    or to the database's current default. As in InfluxDB 1.x, changing the default later does not affect what a
+    continuous query reads and writes.
     """
     state, database = context.node.metadata.state, statement.database
 
@@ -65,7 +66,7 @@ def with_full_names(statement: ast.CreateContinuousQuery, context: StatementCont
 
 
 def _measurements(select: ast.Select) -> Iterator[ast.Measurement]:
-    """Every measurement of a SELECT: its target first, then its sources at any depth."""
+    """Yield every measurement in a SELECT: first the target, then the sources, including those in subqueries."""
     if select.target is not None:
         yield select.target
     for source in select.sources:

@@ -1,4 +1,4 @@
-"""CREATE, ALTER, DROP, GRANT and REVOKE: statements that change the metadata, as commands."""
+"""Translates CREATE, ALTER, DROP, GRANT and REVOKE statements into metadata commands."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ CHANGES = (
 
 
 async def change(statement: ast.Statement, context: StatementContext) -> None:
-    """Run a statement of ``CHANGES``; this node's metadata includes it on return.
+    """Execute a statement in ``CHANGES``. On return, the change is applied to this node's metadata.
 
     Raises MetaRefused, MembershipRefused, NoLeader or OutcomeUnknown.
     """
@@ -56,7 +56,7 @@ async def change(statement: ast.Statement, context: StatementContext) -> None:
 
 
 async def _command(statement: ast.Statement, context: StatementContext) -> commands.Command | None:
-    """The command of a statement; None when the state is already what the statement asks for."""
+    """Return the metadata command for a statement, or None if no change is needed."""
     match statement:
         case ast.CreateDatabase():
             return _create_database(statement, context)
@@ -89,7 +89,7 @@ async def _command(statement: ast.Statement, context: StatementContext) -> comma
 
 
 def _drop(statement: ast.Statement, node: LocalNode) -> commands.Command | None:
-    """The command of a DROP; with NOW also of an object that was dropped before. Raises NotFound."""
+    """Return the command for a DROP. DROP … NOW also applies to already dropped objects. Raises NotFound."""
     state = node.metadata.state
     match statement:
         case ast.DropDatabase(name, now):
@@ -128,7 +128,7 @@ def _create_database(statement: ast.CreateDatabase, context: StatementContext) -
 
 
 def _level(consistency: str | None, context: StatementContext) -> str | None:
-    """The consistency level of a policy, which nodes of the first release would ignore. Raises RequestError."""
+    """Return ``consistency``, or raise RequestError if first-release nodes, which ignore it, may be running."""
     if consistency is not None and context.node.metadata.state.feature_level < 1:
         raise RequestError(
             "CONSISTENCY of a retention policy is available when every node of the cluster runs this version; "

@@ -1,4 +1,4 @@
-"""Executes a statement of InfluxQL: the entry point for all of them."""
+"""The entry point for executing any InfluxQL statement."""
 
 from __future__ import annotations
 
@@ -29,16 +29,16 @@ if TYPE_CHECKING:
 
 
 POST_ONLY = (*CHANGES, *UNDROPS, ast.DropSeries, ast.DropMeasurement, ast.AlterMeasurement)
-"""Statements for which the answer to a GET request says to use POST; InfluxDB 1.x does not say so of DELETE."""
+"""Statements that produce a warning to use POST if they are sent with GET. As in InfluxDB 1.x, DELETE does not."""
 Series: TypeAlias = Iterator[SeriesRows | SeriesBlock] | AsyncGenerator[AnswerPart, None]
 
 
 async def execute(statement: ast.Statement, context: StatementContext) -> Series:
-    """Run a statement and return its rows; a plain iterator may do work and is meant for a worker thread.
+    """Execute a statement and return an iterator over its result.
 
-    The asynchronous one of a SELECT gives part after part, and is closed when it is not used to its end.
-
-    Raises DSDBError; a statement that this version does not support raises RequestError that names it.
+    A synchronous iterator may block, so consume it in a worker thread. A SELECT returns an asynchronous generator of
+    result parts, which the caller must close if it is not exhausted. Raises DSDBError, or more specifically
+    RequestError for an unsupported statement.
     """
     if isinstance(statement, ast.Select):
         if statement.target is not None:
@@ -77,7 +77,7 @@ async def execute(statement: ast.Statement, context: StatementContext) -> Series
 
 
 def needs_post(statement: ast.Statement, context: StatementContext) -> ast.Statement | None:
-    """The statement to name in a warning that it needs a POST request; None where GET is fine."""
+    """Return the statement to quote in a warning that POST is required, or None if GET is acceptable."""
     if isinstance(statement, ast.Select):
         return None if statement.target is None else _qualified(statement, context)
     if isinstance(statement, ast.CreateContinuousQuery):
@@ -139,9 +139,9 @@ def _show_metadata(statement: ast.Statement, context: StatementContext) -> list[
 
 
 def _continuous_queries(state: MetaState, user: str | None) -> Iterator[SeriesRows]:
-    """The continuous queries that the user may see, one table for each database that he may read.
+    """Yield the continuous queries that the user may see, as one table per readable database.
 
-    Parses each of them, so use it in a thread.
+    This function parses every query, so call it from a worker thread.
     """
     for table in show_tables.show_continuous_queries(state):
         if user is None or lookups.has_privilege(state, user, table.name, Privilege.READ):
@@ -150,17 +150,17 @@ def _continuous_queries(state: MetaState, user: str | None) -> Iterator[SeriesRo
 
 
 def _without_passwords(subscriptions: show_tables.Table) -> show_tables.Table:
-    """The subscriptions without the passwords in their destinations."""
+    """Return the subscriptions table with the passwords in destination URLs redacted."""
 
     def shown(cell: show_tables.Cell) -> show_tables.Cell:
-        # Clients parse these as URLs, in which a password has no brackets.
+        # Clients parse destinations as URLs, and brackets are not valid in a URL password.
         return [redact(url).replace(REDACTED, "REDACTED") for url in cell] if isinstance(cell, list) else cell
 
     return subscriptions._replace(rows=[tuple(map(shown, row)) for row in subscriptions.rows])
 
 
 def _visible_databases(state: MetaState, user: str | None) -> show_tables.Table:
-    """All databases, or those on which a user who is no administrator has a privilege."""
+    """Return the databases that a user may see. Non-administrators see only databases they have a privilege on."""
     table = show_tables.show_databases(state)
     known = None if user is None else state.users.get(user)
     if known is None or known.admin:
@@ -169,6 +169,6 @@ def _visible_databases(state: MetaState, user: str | None) -> show_tables.Table:
 
 
 def statement_words(statement: ast.Statement) -> str:
-    """The keywords of a statement for an error: ``ShowQueries`` as ``SHOW QUERIES``."""
+    """Return a statement's keywords for an error message, such as ``SHOW QUERIES`` for ``ShowQueries``."""
     name = type(statement).__name__
     return "".join(" " + char if char.isupper() and position else char for position, char in enumerate(name)).upper()

@@ -1,4 +1,4 @@
-"""Hashes passwords with scrypt and a random salt; the hash text names its own cost."""
+"""Hashes passwords with scrypt and a random salt. Each hash string includes its cost parameters."""
 
 from __future__ import annotations
 
@@ -10,17 +10,20 @@ import secrets
 _N, _R, _P = 1 << 14, 8, 1
 _SALT_BYTES = 18
 _FIRST_SALT_BYTES = 16
-"""Of the first release, which took empty passwords."""
+"""The salt length used by the first release, which accepted empty passwords."""
 
 
 def hash_password(password: str) -> str:
-    """``scrypt$n$r$p$salt$key``, base64 parts; takes about 50 ms on purpose, so call it in a thread."""
+    """Return a password hash in the form ``scrypt$n$r$p$salt$key``, with the salt and key in base64.
+
+    Hashing deliberately takes about 50 ms, so call this function from a worker thread.
+    """
     salt = secrets.token_bytes(_SALT_BYTES)
     return "$".join(("scrypt", str(_N), str(_R), str(_P), _text(salt), _text(_derive(password, salt, _N, _R, _P))))
 
 
 def verify_password(password: str, stored: str) -> bool:
-    """Whether a password is the one that was hashed; False for a hash of an unknown form."""
+    """Return True if a password matches a stored hash. Returns False if the hash format is unknown."""
     parts = stored.split("$")
     if len(parts) != 6 or parts[0] != "scrypt":
         return False
@@ -33,7 +36,7 @@ def verify_password(password: str, stored: str) -> bool:
 
 
 def may_be_empty(stored: str) -> bool:
-    """Whether a hash is from the first release, which accepted empty passwords."""
+    """Return True if a hash was created by the first release, which accepted empty passwords."""
     parts = stored.split("$")
     return len(parts) == 6 and len(parts[4]) == len(_text(bytes(_FIRST_SALT_BYTES)))
 

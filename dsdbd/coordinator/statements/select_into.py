@@ -1,4 +1,4 @@
-"""SELECT INTO: writes the rows of an answer as points, in columns, a bounded number at a time."""
+"""SELECT INTO: writes a query result as points, in columnar batches of bounded size."""
 
 from __future__ import annotations
 
@@ -38,10 +38,11 @@ TIME = "time"
 
 
 class SelectInto(msgspec.Struct, frozen=True):
-    """Runs SELECT INTO statements; ``consistency`` is that of their writes.
+    """Executes SELECT INTO statements.
 
-    ``refused``: takes the points that cannot be stored; without it they end a statement. ``as_of``: the version of the
-    points written, where they are stored as if they had been written earlier; every one must be stored then.
+    ``consistency`` is the consistency level of the writes. If ``refused`` is set, it collects the points that cannot be
+    stored; otherwise such points fail the statement. If ``as_of`` is set, the points are written with that version, as
+    if they had been written earlier, and the statement fails unless every point is stored.
     """
 
     node: LocalNode
@@ -60,21 +61,20 @@ class SelectInto(msgspec.Struct, frozen=True):
         now_ns: int,
         cancelled: Cancellation,
     ) -> int:
-        """Run a SELECT INTO now and return the number of points written.
+        """Execute a SELECT INTO and return the number of points written.
 
-        It may be run again after a failure, because equal points replace each other.
+        The statement is safe to retry after a failure, because identical points overwrite each other.
 
         Args:
-            statement: with a target; where it names no database or policy, those below are meant.
-            database: of the request, or of the continuous query.
-            policy: of the request; empty for the default one of the database.
-            now_ns: the value of ``now()``.
-            cancelled: ends the reading; points that were written stay.
+            statement: A SELECT with an INTO target.
+            database: The default database, from the request or the continuous query.
+            policy: The request's retention policy, or empty for the database's default.
+            now_ns: The value of ``now()``.
+            cancelled: Cancels the read. Points that were already written remain.
 
         Raises:
-            RequestError, NotFound, ShardUnavailable, QueryCancelled: as a SELECT and a write do.
-            PartialWrite: some points could not be stored; with InfluxDB's text. Points before them are stored.
-
+            RequestError, NotFound, ShardUnavailable, QueryCancelled: The read or a write failed.
+            PartialWrite: Some points could not be stored. Earlier points remain. Uses InfluxDB's message.
         """
         named = qualified_select(statement, database, default_policy(self.node, database, policy))
         target = named.target
@@ -95,9 +95,9 @@ class SelectInto(msgspec.Struct, frozen=True):
         return written
 
     def _by_group(self, named: ast.Select) -> list[ast.Select]:
-        """The statement for each shard group where a field has changed its type: in one it has one type.
+        """Split the statement by shard group if a field has changed type, so that each part sees a single type.
 
-        Only for points as they are stored: the rows of others may come from several groups.
+        Only raw-point queries without limits are split, because other results can span several shard groups.
         """
         plain = all(isinstance(one.expr, ast.Wildcard | ast.RegexLiteral | ast.VarRef) for one in named.fields)
         if not plain or named.limit or named.offset or named.slimit or named.soffset:
@@ -116,7 +116,7 @@ class SelectInto(msgspec.Struct, frozen=True):
         written = 0
         tags = selector_tags(named)
         if tags:
-            named = replace(named, target=None)  # so that the answer has columns for them
+            named = replace(named, target=None)  # so that the result includes the selector's tags as columns
         parts = await self.reads.select(without_empty_windows(named), now_ns, cancelled)
         async with contextlib.aclosing(parts):
             async for part in parts:
@@ -144,10 +144,10 @@ class SelectInto(msgspec.Struct, frozen=True):
 
 
 def _divided(select: ast.Select, schemas: Schemas, now_ns: int) -> list[ast.Select]:
-    """Divide a statement so that every measurement is copied with its own field types.
+    """Split a statement so that each measurement is copied with its own field types.
 
-    Measurements that cannot be read alone, such as measurements of strings with ``mean(value)``, are read together with
-    other measurements. They then contribute the columns that they have, as in a plain SELECT.
+    A measurement that cannot be read alone, such as one with a string field under ``mean(value)``, is read together
+    with other measurements. It then contributes the columns that it has, as in a plain SELECT.
     """
 
     def is_valid(statement: ast.Select) -> bool:
@@ -170,7 +170,7 @@ def _divided(select: ast.Select, schemas: Schemas, now_ns: int) -> list[ast.Sele
 
 
 def within(select: ast.Select, min_ns: int, max_ns: int) -> ast.Select:
-    """The statement for the points within inclusive times only."""
+    """Return the statement restricted to an inclusive time range."""
     condition: ast.Expr = ast.BinaryExpr(
         "AND",
         ast.BinaryExpr(">=", ast.VarRef("time"), ast.IntegerLiteral(min_ns)),
@@ -182,9 +182,9 @@ def within(select: ast.Select, min_ns: int, max_ns: int) -> ast.Select:
 
 
 def default_policy(node: LocalNode, database: str, policy: str) -> Callable[[str], str]:
-    """The function that names the policy of a database where a statement names none.
+    """Return a function that maps a database to the retention policy to use if a statement specifies none.
 
-    It is the request's own policy in the request's database.
+    The request's retention policy applies to the request's database. Other databases use their default.
     """
 
     def named(asked: str) -> str:
@@ -194,7 +194,7 @@ def default_policy(node: LocalNode, database: str, policy: str) -> Callable[[str
 
 
 def qualified_select(statement: ast.Select, database: str, policy_of: Callable[[str], str]) -> ast.Select:
-    """The statement with database and policy of its sources and of its target; raises RequestError, NotFound."""
+    """Return the statement with its sources and target fully qualified. Raises RequestError or NotFound."""
     named = query.qualify_sources(statement, database or None, policy_of)
     if named.target is None:
         return named
@@ -207,7 +207,7 @@ def qualified_select(statement: ast.Select, database: str, policy_of: Callable[[
 
 
 def without_empty_windows(statement: ast.Select) -> ast.Select:
-    """The statement without rows for empty windows, which would give no points."""
+    """Return the statement with fill(null) replaced by fill(none), because empty windows produce no points."""
     if statement.fill is ast.FillKind.NULL and any(
         isinstance(dimension, ast.Call) for dimension in statement.dimensions
     ):
@@ -216,7 +216,7 @@ def without_empty_windows(statement: ast.Select) -> ast.Select:
 
 
 def selector_tags(statement: ast.Select) -> tuple[str, ...]:
-    """The tags named inside ``top`` and ``bottom``, which become tags of the written points, too."""
+    """Return the tag arguments of ``top`` and ``bottom``, which also become tags of the written points."""
     return tuple(
         arg.name
         for field in statement.fields
@@ -229,11 +229,12 @@ def selector_tags(statement: ast.Select) -> tuple[str, ...]:
 def points_of(
     block: SeriesBlock, name: str, tags: Sequence[str] = (), most_rows: int = INTO_ROWS
 ) -> Iterator[list[Points]]:
-    """The points of an answer, up to ``most_rows`` at a time; GROUP BY tags are tags, other columns fields.
+    """Convert a result block to points, yielding at most ``most_rows`` rows at a time.
 
-    ``name``: their measurement, empty for each one's own. ``tags``: columns that are tags, too. As in InfluxDB 1.x rows
-    are left out that have no value or an infinite one, or whose series has too long a key. Raises RequestError when the
-    times have another title.
+    ``name`` is the target measurement, or empty to keep each series' measurement. GROUP BY tags and the columns listed
+    in ``tags`` become tags, and all other columns become fields. As in InfluxDB 1.x, a row is skipped if it has no
+    value, has an infinite value, or has a series key that is too long. Raises RequestError if the time column was
+    renamed.
     """
     if block.columns[0] != TIME:
         raise RequestError("error finding time index in result")
@@ -264,7 +265,7 @@ def _series(block: SeriesBlock, number: int, name: str) -> Series:
 
 
 def _with_tag(series: list[Series], index: Int32s, tag: str, column: Column | None) -> tuple[list[Series], Int32s]:
-    """The series with one more tag, whose value each row has in a column of texts."""
+    """Add a tag whose per-row values are in a string column, and return the new series and row index."""
     if column is None or column.type is not FieldType.STRING:
         return series, index
     coded = column.to_arrow().fill_null("").dictionary_encode()
@@ -279,7 +280,7 @@ def _with_tag(series: list[Series], index: Int32s, tag: str, column: Column | No
 
 
 def _fields(columns: Iterable[tuple[str, Column]]) -> dict[str, Column]:
-    """The columns in which some row has a value; a field named like the time cannot be."""
+    """Return the columns that have at least one value, except ``time``, which is not a valid field name."""
     return {
         title: decode_dictionary(column)
         for title, column in columns
@@ -288,7 +289,7 @@ def _fields(columns: Iterable[tuple[str, Column]]) -> dict[str, Column]:
 
 
 def _by_measurement(names: list[str], points: Points) -> Iterator[Points]:
-    """Points for each measurement, without those that cannot be stored; ``names``: the measurement of each series."""
+    """Yield the storable points of each measurement. ``names`` holds the measurement name of each series."""
     good = _storable(points)
     numbers = {name: number for number, name in enumerate(dict.fromkeys(names))}
     measurement = np.array([numbers[name] for name in names], dtype=np.int32)[points.series_index]
@@ -312,6 +313,6 @@ def _storable(points: Points) -> Bools:
 
 
 def written_rows(count: int) -> SeriesRows:
-    """The answer of a SELECT INTO."""
+    """Return the result of a SELECT INTO that wrote ``count`` points."""
     data = tuple(Column(FieldType.INTEGER, np.array([value], dtype=np.int64)) for value in (0, count))
     return SeriesRows("result", None, (TIME, "written"), data)

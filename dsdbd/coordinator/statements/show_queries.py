@@ -1,4 +1,4 @@
-"""SHOW QUERIES and KILL QUERY, on all nodes."""
+"""Cluster-wide SHOW QUERIES and KILL QUERY."""
 
 from __future__ import annotations
 
@@ -38,10 +38,10 @@ def own_queries(node: LocalNode, queries: RunningQueries, *, checks_databases: b
 
 
 async def show_queries(node: LocalNode, queries: RunningQueries, user: str | None) -> SeriesRows:
-    """The running queries of every node that ``user`` may see; in a cluster each row ends with the node's address.
+    """Return the running queries on all nodes that ``user`` may see. In a cluster, rows include the node address.
 
-    A node that does not answer has one row that says so: a list that is silently incomplete could hide the query that
-    an administrator looks for.
+    A node that is unreachable is reported in a row of its own, because a silently incomplete list could hide the query
+    that an administrator is looking for.
     """
     state = node.metadata.state
     own = [row_of(query) for query in queries.listed(node.clock.monotonic_s()) if may_see_query(state, user, query)]
@@ -56,9 +56,9 @@ async def show_queries(node: LocalNode, queries: RunningQueries, user: str | Non
 
 
 async def kill_query(node: LocalNode, queries: RunningQueries, qid: int, host: str | None, user: str | None) -> None:
-    """End a query of this node, or of the node that ``host`` names; a user who is no administrator ends his own only.
+    """Kill a query on this node or on ``host``. Non-administrators can kill only their own queries.
 
-    Raises RequestError for a query or a host that is not there, Unavailable when the host does not answer.
+    Raises RequestError if the query or host does not exist, and Unavailable if the host is unreachable.
     """
     own = "" if user is None or is_administrator(node.metadata.state, user) else user
     address = node.addresses.tcp if host is None else find_host(node.metadata.state, host)
@@ -74,9 +74,9 @@ async def kill_query(node: LocalNode, queries: RunningQueries, qid: int, host: s
 
 
 def find_host(state: MetaState, host: str) -> str:
-    """The node-to-node address of the node that ``host`` names: one of its addresses, or their host alone.
+    """Return the node-to-node address of the node that matches ``host``, with or without a port.
 
-    Raises RequestError when no node, or more than one, has that name.
+    Raises RequestError unless exactly one node matches.
     """
     hosts = _hosts(state)
     exact = {address for address, names in hosts.items() if host in names}
@@ -91,7 +91,7 @@ def find_host(state: MetaState, host: str) -> str:
 
 
 def _hosts(state: MetaState) -> dict[str, set[str]]:
-    """Node-to-node address of every node, with all its addresses; a node may have two registrations."""
+    """Map each node's node-to-node address to all of its addresses. A node may be registered in two roles."""
     hosts: dict[str, set[str]] = {}
     for node in state.nodes:
         hosts.setdefault(node.tcp_addr, set()).update((node.tcp_addr, node.http_addr))
@@ -107,7 +107,7 @@ async def _visible_rows(node: LocalNode, address: str, user: str | None) -> list
     if old_rows := [row for row in listed if isinstance(row, tuple)]:
         if user is None or is_administrator(state, user):
             return old_rows
-        # The rows of version 0.2.0 have neither the language nor the user of a query, but its status has the user.
+        # Rows from version 0.2.0 lack the query's language and user, but the node's status includes the user.
         answer = await node.peers.call(address, "GET", "/cluster/state?activity=1", timeout_s=_ASK_TIMEOUT_S)
         activity = decode_json(answer, StatusAnswer).activity
         queries = list(activity.oldest_queries if activity else ())

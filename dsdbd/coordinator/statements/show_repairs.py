@@ -1,4 +1,4 @@
-"""SHOW REPAIRS: repairs and shard transfers of every node, under way or ended lately."""
+"""SHOW REPAIRS: lists the running and recently finished repairs and shard transfers on all nodes."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ _COLUMNS = (
 
 
 def own_repairs(repair: AntiEntropy, transfer: ShardReceiver) -> bytes:
-    """The repairs and transfers of this node, encoded for another node."""
+    """Return this node's repairs and shard transfers, encoded for another node."""
     return encode(_own_rows(repair, transfer))
 
 
@@ -67,9 +67,9 @@ def _own_rows(repair: AntiEntropy, transfer: ShardReceiver) -> list[Row]:
 
 
 async def show_repairs(node: LocalNode, repair: AntiEntropy, transfer: ShardReceiver) -> SeriesRows:
-    """One row for each repair or move under way, or ended lately, of every data node.
+    """Return a row for each running or recently finished repair or shard transfer on any data node.
 
-    A node that does not answer has one row that says so.
+    A node that is unreachable is reported in a row of its own.
     """
     peers = [peer for peer in node.metadata.state.data_nodes if peer.id != node.data_id]
     answers = await asyncio.gather(*(_ask(node, peer.tcp_addr) for peer in peers))

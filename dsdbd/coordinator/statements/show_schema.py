@@ -1,4 +1,4 @@
-"""SHOW MEASUREMENTS, SERIES, TAG KEYS, FIELD KEYS and their cardinalities: asks the shards of the right policies."""
+"""Routes SHOW MEASUREMENTS, SERIES, TAG KEYS, FIELD KEYS and their cardinality forms to the relevant shards."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ _COUNTS_OF_NOTHING = (ast_show.ShowSeriesCardinality, ast_show.ShowMeasurementCa
 async def show_schema(
     statement: ast_show.SchemaStatement, context: StatementContext
 ) -> Iterator[SeriesRows | SeriesBlock]:
-    """The answer from every shard that the statement is about. Raises DSDBError."""
+    """Execute a schema statement on all relevant shards and return the merged result. Raises DSDBError."""
     state = context.node.metadata.state
     database = context.database_or(statement.database)
     if database not in state.databases:
-        # InfluxDB 1.x answers these without a database as if it had no measurements.
+        # For these statements, InfluxDB 1.x treats a nonexistent database as empty.
         if isinstance(statement, ast_show.ShowMeasurements):
             return iter(())
         if isinstance(statement, _COUNTS_OF_NOTHING) and is_estimate(statement):
@@ -39,10 +39,10 @@ async def show_schema(
 
 
 def _scopes(statement: ast_show.SchemaStatement, database: str, context: StatementContext) -> tuple[ShowScope, ...]:
-    """The databases and policies that a statement is about, as in InfluxDB 1.x.
+    """Return the databases and retention policies that a statement covers, following InfluxDB 1.x.
 
-    Lists of series and tags are about all policies of a database, unless times limit them. Field keys and counts are
-    about the policy that FROM names or else the default one, and about its database. Raises NotFound.
+    Series and tag listings cover all retention policies of a database, unless they have a time condition. Field keys
+    and counts cover the database and retention policy in the FROM clause, or the defaults. Raises NotFound.
     """
     lists_series = isinstance(statement, ast_show.ShowSeries)
     everywhere = isinstance(
@@ -53,7 +53,8 @@ def _scopes(statement: ast_show.SchemaStatement, database: str, context: Stateme
     if everywhere:
         for source in statement.sources:
             if isinstance(source, ast.Measurement) and source.retention_policy:
-                # InfluxDB 1.x ignores the policy: with a misspelt name the answer would seem to be about that policy.
+                # InfluxDB 1.x ignores the retention policy here. Validate it, so that a misspelt name does not appear
+                # to work.
                 lookups.policy(context.node.metadata.state, source.database or database, source.retention_policy)
         return (ShowScope(database, None, statement),)
     sources: dict[tuple[str, str | None], list[ast.Source]] = {}

@@ -1,4 +1,4 @@
-"""SHOW STATS and SHOW DIAGNOSTICS: figures and facts of this node, one table per module."""
+"""SHOW STATS and SHOW DIAGNOSTICS: this node's statistics and diagnostic information, one table per module."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 def show_stats(context: StatementContext, module: str | None) -> list[SeriesRows]:
-    """Counters of this node since it started; ``module`` limits the answer to one name."""
+    """Return this node's statistics since startup, optionally limited to one ``module``."""
     return [
         replace(table_rows(name, tuple(values), [tuple(values.values())]), tags=tags or None)
         for name, tags, values in context.services.figures.counters()
@@ -31,7 +31,7 @@ def show_stats(context: StatementContext, module: str | None) -> list[SeriesRows
 
 
 def show_diagnostics(context: StatementContext, module: str | None) -> list[SeriesRows]:
-    """Facts about this node; ``module`` limits the answer to one table."""
+    """Return diagnostic information about this node, optionally limited to one ``module``."""
     node = context.node
     cluster: dict[str, object] = {
         "clusterID": node.cluster_id,

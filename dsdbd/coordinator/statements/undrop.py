@@ -1,4 +1,4 @@
-"""SHOW DROPPED, UNDROP, and DROP … NOW of an object that was dropped before."""
+"""SHOW DROPPED, UNDROP, and DROP … NOW for objects that have already been dropped."""
 
 from __future__ import annotations
 
@@ -34,23 +34,23 @@ log = structlog.get_logger("metadata")
 UNDROPS = (ast.Undrop, ast.UndropDatabase, ast.UndropRetentionPolicy, ast.UndropShard)
 """The statements that ``undrop`` runs."""
 _LATE_WRITES_S = 1.0
-"""Writes that were sent by older metadata have arrived by then; most take milliseconds."""
+"""How long to wait for in-flight writes that were routed with older metadata. Most take milliseconds."""
 _LEAST_KEEP_NS = 3600 * 10**9
 
 
 def undrop_period_ns(node: LocalNode, *, now: bool) -> int:
-    """How long an object that a statement drops now can be restored."""
+    """Return how long a newly dropped object remains restorable, which is 0 for DROP … NOW."""
     return 0 if now else int(node.config.data.keep_dropped_s * 1e9)
 
 
 def free_command(statement: ast.Statement, state: MetaState) -> commands.FreeDropped | None:
-    """The command that deletes the already dropped objects of a DROP … NOW for good; None where there are none."""
+    """Return the command that purges the already dropped objects matching a DROP … NOW, or None if none match."""
     found = _matching_entries(statement, state)
     return commands.FreeDropped(tuple(entry.id for entry in found)) if found else None
 
 
 async def show_dropped(node: LocalNode) -> SeriesRows:
-    """SHOW DROPPED, with the bytes on all nodes that answer."""
+    """Return the SHOW DROPPED table, with sizes summed over all reachable nodes."""
     state = node.metadata.state
     shards = [place.shard.id for entry in state.dropped for place in lookups.shards_of(entry.content)]
     sizes: dict[int, int] = {}
@@ -69,9 +69,10 @@ async def _sizes_at(node: LocalNode, peer: DataNode, shards: Sequence[int]) -> d
 
 
 async def undrop(statement: ast.Statement, context: StatementContext) -> list[SeriesRows]:
-    """Restore the object that a statement of ``UNDROPS`` names; returns a table of notes where there are any.
+    """Restore the dropped object that an UNDROP statement specifies, and return a table of notes, if any.
 
-    Agents create a dropped database again within seconds. The points written to it since are copied into the old one.
+    Agents often recreate a dropped database within seconds. Points written to the recreated database are copied into
+    the restored database.
     """
     assert isinstance(statement, UNDROPS)
     node = context.node
@@ -92,12 +93,12 @@ async def undrop(statement: ast.Statement, context: StatementContext) -> list[Se
 
 
 def _restored_name(entry: DroppedObject) -> str:
-    """The name that an object takes again: of a database, or else of a policy."""
+    """Return the database or retention policy name that a dropped object has once it is restored."""
     return entry.content.name if entry.kind is DroppedKind.DATABASE else next(iter(entry.content.policies))
 
 
 async def _register_fields(entry: DroppedObject, back: Undropped, context: StatementContext) -> list[str]:
-    """Add the fields of restored shards to the metadata, where deletes look for them; returns notes for the client.
+    """Register the fields of restored shards in the metadata, which deletes rely on, and return any notes.
 
     The metadata lacks these fields if the retention policy was dropped after the shards were.
     """
@@ -121,9 +122,10 @@ async def _register_fields(entry: DroppedObject, back: Undropped, context: State
 
 
 async def _copy_back(entry: DroppedObject, back: Undropped, context: StatementContext) -> str:
-    """Copy the points of the object's replacement into it, then drop the replacement; returns a note for the client.
+    """Copy points from the recreated object into the restored object, then drop the recreated object.
 
-    The replacement stays where not all points could be copied. UNDROP can restore it as well.
+    Returns a note for the client. The recreated object is retained if some points could not be copied. Once dropped, it
+    can itself be restored with UNDROP.
     """
     node = context.node
     await propagate_metadata(node, context.services.detector)
@@ -138,7 +140,7 @@ async def _copy_back(entry: DroppedObject, back: Undropped, context: StatementCo
         drop = commands.DropRetentionPolicy(back.database, back.beside, keeping_ns)
     written = 0
     refused_points: list[DroppedPoints] = []
-    # A field may have another type now: its points are refused, and the others are still copied.
+    # A field's type may have changed. Conflicting points are rejected, and the remaining points are still copied.
     copy = SelectInto(node, context.services.reader, context.services.writer, refused=refused_points)
     for select in [select for pair in pairs for select in _selects(node.metadata.state, *pair, back.database)]:
         try:
@@ -159,9 +161,10 @@ async def _copy_back(entry: DroppedObject, back: Undropped, context: StatementCo
 
 
 def _selects(state: MetaState, database: str, policy: str, target: str, into: str) -> Iterator[ast.Select]:
-    """SELECT *::field INTO into.target.m FROM database.policy.m GROUP BY *, for each measurement m.
+    """Yield ``SELECT *::field INTO into.target.m FROM database.policy.m GROUP BY *`` for each measurement m.
 
-    One statement for each: within one a field has one type, and values of another would be left out.
+    Each measurement needs a separate statement, because a statement reads a field as one type and skips values of other
+    types.
     """
     for name in dict(lookups.policy(state, database, policy).schema.items()):
         yield ast.Select(
@@ -173,7 +176,7 @@ def _selects(state: MetaState, database: str, policy: str, target: str, into: st
 
 
 def _chosen(statement: ast.Statement, state: MetaState) -> DroppedObject:
-    """The one dropped object that a statement means. Raises NotFound, RequestError."""
+    """Return the single dropped object that a statement refers to. Raises NotFound or RequestError."""
     found = _matching_entries(statement, state)
     if not found:
         raise NotFound(
@@ -186,7 +189,7 @@ def _chosen(statement: ast.Statement, state: MetaState) -> DroppedObject:
 
 
 def _matching_entries(statement: ast.Statement, state: MetaState) -> list[DroppedObject]:
-    """The dropped objects that a statement names."""
+    """Return the dropped objects that match a statement."""
 
     def matches(entry: DroppedObject) -> bool:
         content, kind = entry.content, entry.kind

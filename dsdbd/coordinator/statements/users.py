@@ -25,14 +25,14 @@ _PRIVILEGES = {
 
 
 def login_required(node: LocalNode) -> bool:
-    """Whether clients of a node must log in: by its own configuration, or because the whole cluster asks for it."""
+    """Return True if authentication is required, either by the node's configuration or cluster-wide."""
     return node.config.http.auth_enabled or node.metadata.state.authentication.required
 
 
 async def command_of(statement: ast.Statement, context: StatementContext) -> commands.Command | None:
-    """The command of a statement about users; None when the state is already what it asks for.
+    """Return the metadata command for a user management statement, or None if no change is needed.
 
-    Raises RequestError, also for any other statement.
+    Raises RequestError if the statement is invalid or is not a user management statement.
     """
     state = context.node.metadata.state
     match statement:
@@ -40,10 +40,10 @@ async def command_of(statement: ast.Statement, context: StatementContext) -> com
             _refuse_empty(password)
             known = state.users.get(name)
             same = known is not None and known.admin == admin
-            # The same user with the same password again is no error, although the hash would differ.
+            # Creating an identical user again is not an error. Verify the password, because a new hash would differ.
             if same and known is not None and await asyncio.to_thread(verify_password, password, known.hash):
                 return None
-            # A client that has not logged in although it must can only create the first administrator.
+            # If authentication is required, an unauthenticated client may create only the first administrator.
             first = context.user is None and login_required(context.node)
             return commands.CreateUser(name, await asyncio.to_thread(hash_password, password), admin, first)
         case ast.SetPassword(name, password):
@@ -70,6 +70,6 @@ def _refuse_empty(password: str) -> None:
 
 
 def is_administrator(state: MetaState, name: str) -> bool:
-    """Whether there is a user of that name who may do everything."""
+    """Return True if the named user exists and is an administrator."""
     user = state.users.get(name)
     return user is not None and user.admin

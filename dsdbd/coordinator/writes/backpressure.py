@@ -1,4 +1,4 @@
-"""Fits writes into the memory budget: slows writers down, and rejects the writes that do not fit."""
+"""Keeps writes within the memory budget by throttling writers and rejecting writes that do not fit."""
 
 from __future__ import annotations
 
@@ -38,9 +38,9 @@ def check_cardinality(memory: MemoryBudget, points: Sequence[Points]) -> None:
 
 
 async def wait_for_memory(node: LocalNode, must_wait: Callable[[], bool] = lambda: False) -> None:
-    """Wait while the memory budget is exhausted or ``must_wait`` is true, for at most half of a write's timeout.
+    """Wait while the memory budget is exhausted or ``must_wait`` is true, for at most half the write timeout.
 
-    Raises Overloaded if the budget is still exhausted then.
+    Raises Overloaded if the budget is still exhausted after the wait.
     """
     cluster = node.config.cluster
     deadline_s = time.monotonic() + min(cluster.write_timeout_s, cluster.shard_writer_timeout_s) / 2

@@ -1,4 +1,4 @@
-"""Consistency levels of writes, the counting of the owners' answers, and the error a client gets. Pure."""
+"""Write consistency levels, acknowledgement counting, and the errors returned to clients. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from dsdbd.errors import DSDBError, MembershipRefused, OutcomeUnknown, RequestEr
 
 
 class Consistency(enum.Enum):
-    """Owners that must have the points on stable storage before a write is acknowledged."""
+    """The write consistency level: how many owners must durably store points before they are acknowledged."""
 
     ANY = "any"
     ONE = "one"
@@ -21,7 +21,7 @@ class Consistency(enum.Enum):
 
 
 def parse_consistency(text: str) -> Consistency | None:
-    """The level that a request names, None where it names none. Raises RequestError as InfluxDB 1.x words it."""
+    """Parse a write consistency level, or return None if it is empty. Raises RequestError if it is invalid."""
     if not text:
         return None
     try:
@@ -31,15 +31,16 @@ def parse_consistency(text: str) -> Consistency | None:
 
 
 def waits_for_all_owners(level: Consistency | None) -> bool:
-    """Whether a write also waits for the other owners that are up, so that each of them shows it from then on.
+    """Return True if a write also waits for all reachable owners, so that it is visible on each of them.
 
-    That is so where no level is named, or the lowest one. An owner that is down, fails or is slow does not delay it.
+    This applies if no consistency level is specified or the level is ``any``. The write does not wait indefinitely for
+    an owner that is down, fails or is slow.
     """
     return level is None or level is Consistency.ANY
 
 
 def required_acks(level: Consistency | None, owners: int) -> int:
-    """Confirmations needed out of ``owners``; at ``any`` a hint for an owner is one, too."""
+    """Return the number of acknowledgements required from ``owners`` replicas. At ``any``, hints also count."""
     match level:
         case Consistency.QUORUM:
             return owners // 2 + 1
@@ -50,30 +51,31 @@ def required_acks(level: Consistency | None, owners: int) -> int:
 
 
 def remote_hint_counts(level: Consistency | None, owners: int) -> bool:
-    """Whether a hint on a machine without a replica may confirm the write for one owner that is down.
+    """Return True if a hint on a node without a replica may count as one unreachable owner's acknowledgement.
 
-    A majority of an even number of owners is one more than a quorum read needs to meet the write. So two copies, one of
-    them down, still take writes at ``quorum``: the points are on two machines, and a quorum read finds them.
+    With an even number of owners, a majority is one more than is needed to overlap with a quorum read. A shard with two
+    replicas can therefore accept ``quorum`` writes while one replica is down: the points are on two nodes, and a quorum
+    read finds them.
     """
     return level is Consistency.QUORUM and owners % 2 == 0
 
 
 class Verdict(enum.Enum):
-    """The outcome of a write to one shard, by the answers of its owners."""
+    """The outcome of a write to one shard, based on the owners' responses."""
 
     PENDING = "pending"
     STORED = "stored"
     REFUSED = "refused"
-    """No owner stored anything; repeating the request is safe and needed."""
+    """No owner stored any points, so the request can and should be retried."""
     UNKNOWN = "unknown"
-    """Fewer than required confirmed, but some did or may have."""
+    """Too few owners acknowledged the write, but some have stored it or may have."""
 
 
 class AckCount(msgspec.Struct):
-    """Counts the owners' answers for one shard.
+    """Counts the owners' responses to a write to one shard.
 
-    ``hints_count``: a durable hint for an owner confirms the write as well, and the verdict waits for
-    ``hints_written``.
+    If ``hints_count`` is true, a durable hint counts as an acknowledgement, and the verdict remains pending until
+    ``hints_written`` is set.
     """
 
     owners: int
@@ -86,29 +88,31 @@ class AckCount(msgspec.Struct):
     unknown: int = 0
     reasons: list[DSDBError] = msgspec.field(default_factory=list)
     older_version_stored: bool = False
-    """An owner has the points, but with an earlier version than they have now."""
+    """True if an owner stored the points before their version was raised."""
     remote_hint_counts: bool = False
-    """A hint on a machine without a replica confirms for one owner; the verdict waits for it until ``hints_written``.
+    """True if a hint on a node without a replica counts as one acknowledgement.
+
+    The verdict then waits for ``hints_written``.
     """
     has_remote_hint: bool = False
-    """Such a hint exists."""
+    """True if a hint is stored on a node that has no replica of the shard."""
 
     def restart(self) -> None:
-        """Count again, because the points get a higher version: an owner that confirmed has to do so again."""
+        """Reset the acknowledgement count after the version is raised, because each owner must acknowledge again."""
         self.older_version_stored = self.older_version_stored or self.confirmed > 0
         self.confirmed = 0
 
     def confirm(self) -> None:
-        """One owner has the points on stable storage."""
+        """Record that an owner has stored the points durably."""
         self.confirmed += 1
 
     def refuse(self, reason: DSDBError) -> None:
-        """One owner certainly stored nothing."""
+        """Record that an owner definitely did not store the points."""
         self.refused += 1
         self._add_reason(reason)
 
     def note_unknown(self, reason: DSDBError) -> None:
-        """One owner's answer is missing; it may have stored the points."""
+        """Record that an owner did not respond and may or may not have stored the points."""
         self.unknown += 1
         self._add_reason(reason)
 
@@ -117,7 +121,7 @@ class AckCount(msgspec.Struct):
         self.reasons.append(reason.with_traceback(None))
 
     def verdict(self) -> Verdict:
-        """The outcome as far as it is certain now."""
+        """Return the outcome of the write so far, which is PENDING if it is not yet decided."""
         if self.confirmed + (self.hints if self.hints_count else 0) + self.has_remote_hint >= self.required:
             return Verdict.STORED
         waits = (self.hints_count or self.remote_hint_counts) and not self.hints_written
@@ -126,9 +130,9 @@ class AckCount(msgspec.Struct):
         return Verdict.REFUSED if self.refused == self.owners and not self.older_version_stored else Verdict.UNKNOWN
 
     def failure(self, shard_id: int) -> DSDBError:
-        """The error for the client when the verdict is REFUSED or UNKNOWN.
+        """Return the error for the client when the verdict is REFUSED or UNKNOWN.
 
-        Owners that refuse for the same reason pass on its class: DiskFull stays DiskFull.
+        If all owners rejected the write with the same error class, such as DiskFull, the result has that class.
         """
         why = "; ".join(dict.fromkeys(reason.message for reason in self.reasons))
         if self.verdict() is not Verdict.REFUSED:
@@ -157,17 +161,20 @@ _FINAL_WORDS = {
     "user is required to write to database": "writing to the database needs a user",
     "user is not authorized to write to database": "the user may not write to the database",
 }
-"""Words by which agents and client libraries take a write for refused for good, or for stored, whatever the status
-says; each with others that mean the same to people."""
+"""Maps phrases that stop clients from retrying a write to equivalent phrases that do not.
+
+Agents and client libraries treat an error that contains one of the keys as a permanent failure or as a success,
+regardless of the HTTP status.
+"""
 _ANY_FINAL_WORDS = re.compile("|".join(map(re.escape, _FINAL_WORDS)))
 
 
 def client_error(error: BaseException) -> DSDBError:
-    """The error a client gets for a write that failed: never retry (4xx), nothing stored (503), or unknown (504).
+    """Convert a write failure to a client error: do not retry (4xx), nothing stored (503) or outcome unknown (504).
 
-    A defect of this program says nothing of the points, so that it is the last. A node that may not take part in the
-    cluster has stored nothing, but others may have. An error after which the client shall retry has no words by which
-    agents drop their points.
+    An internal error becomes 504, because the points may have been stored. A node that is excluded from the cluster has
+    stored nothing and returns 503. Retryable errors are reworded to avoid the phrases that make agents discard their
+    points.
     """
     if isinstance(error, MembershipRefused):
         error = Unavailable(error.message)
@@ -181,7 +188,7 @@ def client_error(error: BaseException) -> DSDBError:
 
 
 def timeout_message(shard_id: int, timeout_s: float, confirmed: int = 0, required: int = 1) -> str:
-    """The error text for a client when the owners have not answered in time."""
+    """Return the error message for a write that too few owners acknowledged before the timeout."""
     return (
         f"timeout: {confirmed} of {required} owners of shard {shard_id} confirmed within {timeout_s:g}s; the points "
         "may be stored, writing them again is harmless"

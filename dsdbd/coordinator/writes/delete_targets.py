@@ -1,4 +1,4 @@
-"""Finds what a delete applies to: the measurements, and for a condition on values the individual points."""
+"""Finds the measurements that a delete applies to and, for a condition on field values, the matching points."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ _NO_SCHEMA = query.MeasurementSchema({}, frozenset())
 
 
 class DeleteTargets(NamedTuple):
-    """Reads the shards of one database for one delete.
+    """Finds the targets of one delete by reading the shards of a database.
 
-    A ``RetentionPolicy`` here is one of ``lookups.policies_with_dropped``: the live shards of a retention policy, or
-    dropped shards that UNDROP can restore.
+    Each ``RetentionPolicy`` argument comes from ``lookups.policies_with_dropped``, and holds either the live shards of
+    a retention policy or dropped shards that UNDROP can restore.
     """
 
     reader: SelectExecutor
@@ -42,12 +42,12 @@ class DeleteTargets(NamedTuple):
     async def find(
         self, policies: Sequence[RetentionPolicy], statement: ast.Delete | ast.DropSeries, now_ns: int
     ) -> list[tuple[RetentionPolicy, list[Deletion]]]:
-        """Return what to delete in each retention policy. Raises RequestError and as a SELECT does."""
+        """Return the deletions for each retention policy. Raises RequestError or any error of a SELECT."""
         _, span = split_condition(statement.condition, now_ns)
         low = query.MIN_NS if span.min_ns is None else span.min_ns
         high = query.MAX_NS if span.max_ns is None else span.max_ns
         schemas, field_names = await self._measurements(policies, statement.sources, low, high)
-        # What a quorum has confirmed must be found, whichever owner is read.
+        # Use a quorum read, so that every point acknowledged at quorum is found regardless of which owner is read.
         with self.cancelled.reading(ReadOptions(ReadLevel.QUORUM)):
             if query.depends_on_fields(statement, field_names, now_ns):
                 for policy, found in zip(policies, schemas, strict=True):
@@ -73,10 +73,11 @@ class DeleteTargets(NamedTuple):
     async def _measurements(
         self, policies: Sequence[RetentionPolicy], sources: Sequence[ast.Source], min_ns: int, max_ns: int
     ) -> tuple[list[dict[str, MeasurementSchema]], set[str]]:
-        """Return the selected measurements of each retention policy, and all names that are or were their fields.
+        """Return the selected measurements of each retention policy, and their current and previous field names.
 
-        Both come from the metadata, and the schemas are empty. Only a measurement that the sources name and that the
-        metadata does not list is looked for in the shards, which may have been restored after it was forgotten.
+        Both come from the metadata, and the returned schemas are empty. The shards are searched only for explicitly
+        named measurements that the metadata does not list, because shards may have been restored after the measurement
+        was removed from the metadata.
         """
         listed = [query.select_measurements(sources, dict(policy.schema.items())) for policy in policies]
         everywhere = sorted({name for names in listed for name in names})
@@ -103,7 +104,7 @@ class DeleteTargets(NamedTuple):
     async def _look_up(
         self, policy: RetentionPolicy, schema: MeasurementSchema, wanted: ValueDeletion
     ) -> list[Deletion]:
-        """Find the points that pass a row filter, whatever types their fields have."""
+        """Return deletions for the points that match a row filter, regardless of their field types."""
         points = MatchingPoints(wanted.measurement, sorted(schema.tags))
         await self._scan(policy, schema, wanted, points.add)
         if points.count > _MAX_SINGLE_POINTS:

@@ -1,9 +1,9 @@
-"""Deletes points at every owner of every shard concerned: DELETE, DROP SERIES, DROP MEASUREMENT.
+"""Executes DELETE, DROP SERIES and DROP MEASUREMENT on every owner of the affected shards.
 
-A deletion hides points with an older version than its own, whenever they arrive; so the owners agree on the points that
-are left, whatever the order in which they get writes and deletions. It is done when a majority of the owners of each
-shard have it, or all of them that are not down, and the others get a hint: a deletion that one owner alone had, with
-its hints, would be lost with its machine.
+A tombstone masks all points with an older version, whenever they arrive, so replicas converge regardless of the order
+in which they receive writes and deletes. A delete succeeds when a majority of each shard's owners, or all of its
+reachable owners, have applied it, and hints are stored for the remaining owners. One owner is not enough in general,
+because the delete and its hints could be lost with a single host.
 """
 
 from __future__ import annotations
@@ -53,17 +53,17 @@ log = structlog.get_logger("write")
 _BARRIER_TIMEOUT_S = 5.0
 _HINTS_AT_ONCE = 256
 _SHARDS_AT_ONCE = 4
-"""Each shard has a file of its own that is synced; the log is synced once for all that one thread deletes from."""
+"""The number of threads that apply a delete. Each shard syncs a separate file, and each thread syncs the WAL once."""
 _MAX_ROUNDS = 3
-"""Rounds of a deletion while shards move on from the nodes that it was sent to."""
+"""The maximum number of rounds in which a delete is sent, if shards keep moving to other nodes."""
 _RETRY_PAUSE_S = 0.1
-"""Pause before owners that are up and failed are asked again: just after a pause of this node none is asked."""
+"""The delay before retrying owners that are up but failed. Requests can fail briefly after this node has stalled."""
 _OBSERVE_TIMEOUT_S = 2.0
-"""For sending the version to nodes that own none of the shards, and for asking the newest version of each node."""
+"""The timeout for fetching a node's newest version, and for sending the delete's version to non-owners."""
 
 
 class Deleter:
-    """Deletes points for clients and for other coordinators; one per node."""
+    """Deletes points on behalf of clients and other coordinators. Each node has one instance."""
 
     def __init__(
         self,
@@ -94,13 +94,14 @@ class Deleter:
         policy: str | None = None,
         cancelled: Cancellation | None = None,
     ) -> None:
-        """Run DELETE or DROP SERIES: on return no owner shows the points, or will when it is back.
+        """Execute DELETE or DROP SERIES.
 
-        ``policy``: the one whose points are meant, empty for the default one; None for every policy, as in InfluxQL.
-        ``cancelled``: stops the lookup of points for a condition on values.
+        On return, the points are deleted on reachable owners, and other owners will delete them when they recover.
+        ``policy`` is the retention policy to delete from: empty for the default, or None for all of them, as in
+        InfluxQL. ``cancelled`` cancels the search for points that match a condition on field values.
 
-        Raises RequestError and NotFound (nothing is deleted), Unavailable (nothing is deleted), OutcomeUnknown (some
-        owners have deleted; the statement may be repeated).
+        Raises RequestError, NotFound or Unavailable if nothing was deleted. Raises OutcomeUnknown if some owners may
+        have applied the delete, in which case the statement is safe to retry.
         """
         await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
         split = [split_by_time(statement.condition, time_ns) for time_ns in (now_ns, now_ns + 1)]
@@ -126,19 +127,22 @@ class Deleter:
         await self._delete_at_owners(work, version)
 
     async def choose_version(self) -> int:
-        """A version above those of all points that a majority of their owners have confirmed. Raises NoLeader."""
+        """Return a version higher than that of any point acknowledged by a majority of its owners. Raises NoLeader."""
         await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
         await self._observe_versions()
         return await self._clock.next_reserved()
 
     async def delete_older(self, policy: RetentionPolicy, name: str, version: int) -> None:
-        """Delete the points of a measurement that have a lower version. Raises as ``delete``."""
+        """Delete a measurement's points that are older than ``version``. Raises the same errors as ``delete``."""
         work: dict[int, list[Tombstone]] = {}
         add_tombstones(work, policy, [query.Deletion(name, None, query.MIN_NS, query.MAX_NS)], version)
         await self._delete_at_owners(work, version)
 
     async def restore(self, policy: RetentionPolicy, tombstones: Sequence[Tombstone]) -> None:
-        """Apply the tombstones of a lost shard to a retention policy, with their versions. Raises as ``delete``."""
+        """Apply the tombstones of a lost shard to a retention policy, preserving their versions.
+
+        Raises the same errors as ``delete``.
+        """
         work: dict[int, list[Tombstone]] = {}
         for one in tombstones:
             for group in lookups.groups_overlapping(policy, one.min_ns, one.max_ns):
@@ -150,7 +154,7 @@ class Deleter:
             await self._delete_at_owners(work, version)
 
     async def drop_measurement(self, database: str, name: str) -> None:
-        """Run DROP MEASUREMENT: points and field types are gone on return. Raises as ``delete``."""
+        """Execute DROP MEASUREMENT, which removes points and field types. Raises the same errors as ``delete``."""
         await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
         state = self._node.metadata.state
         owner = lookups.database(state, database)
@@ -159,18 +163,19 @@ class Deleter:
             return
         await self._observe_versions()
         await self._delete_measurement(owner, name, await self._clock.next_reserved())
-        # Points that were written meanwhile must not outlive the types of their fields; those with new types are newer.
+        # Delete again, so that concurrently written points do not outlive their field types. Points written with new
+        # types have higher versions and survive.
         await self._observe_versions()
         version = await self._clock.next_reserved()
         await self._node.metadata.propose(DropMeasurementSchema(database, name))
         await self._delete_measurement(lookups.database(self._node.metadata.state, database), name, version)
 
     async def _observe_versions(self) -> None:
-        """Learn the newest version that each data node has seen, as far as they answer.
+        """Advance the version clock past the newest version that any reachable data node has seen.
 
-        A deletion hides lower versions only. Clocks differ, and a node that has just joined has seen nothing of the
-        points that others confirmed a moment ago; of every point that a majority of its owners confirmed, one of those
-        that answer knows.
+        A delete masks only lower versions. Clocks can be skewed, and a node that has just joined has not seen recently
+        acknowledged points. If a majority of the owners acknowledged a point, at least one reachable node is expected
+        to know its version.
         """
         down = self._detector.down()
         peers = [
@@ -197,7 +202,7 @@ class Deleter:
         await self._delete_at_owners(work, version)
 
     async def receive(self, body: bytes) -> None:
-        """Delete for another coordinator; durable on return. Raises RequestError, Unavailable."""
+        """Durably apply a delete sent by another coordinator. Raises RequestError or Unavailable."""
         request = decode_request(body, DeleteRequest)
         self._clock.observe(request.version)
         self._field_types.forget()
@@ -207,20 +212,21 @@ class Deleter:
         await self._delete_locally(request)
 
     async def _delete_locally(self, request: DeleteRequest) -> None:
-        """Delete in this node's replicas.
+        """Apply a delete to the local replicas.
 
-        Raises NotOwner where it owns one of the shards no more, even if it has deleted: the new owner may have compared
-        its replica before the deletion was here, and the coordinator must send it the deletion.
+        Raises NotOwner if this node no longer owns one of the shards, even if the delete was applied. The new owner may
+        have synchronized its replica before the delete arrived here, so the coordinator must send the delete to the new
+        owner.
         """
         store = self._storage.require()
-        # In dropped shards, too: a restored shard must not show points that were deleted before.
+        # Include dropped shards, so that deleted points do not reappear after UNDROP.
         places = self._node.shards.all()
         decoded = [decode_tombstones(encoded) for encoded in request.tombstones]
         wanted: list[tuple[ShardKey, tuple[Tombstone, ...]]] = []
         for shard_id, at in request.shards:
             place = places.get(shard_id)
             if place is None:
-                # A shard that is not in the metadata any more cannot be restored.
+                # A shard that is no longer in the metadata cannot be restored.
                 continue
             if self._node.data_id not in lookups.write_targets(place.shard):
                 raise self._node.shards.not_owner(shard_id)
@@ -232,7 +238,7 @@ class Deleter:
         shards = [key.shard_id for key, _ in wanted]
         for result in results:
             if isinstance(result, BaseException):
-                # Other owners may have deleted, and only the coordinator knows that this one has not.
+                # Other owners may have applied the delete, and only the coordinator knows that this replica has not.
                 self._repair.suspect_refusing(*shards)
                 raise result
         elsewhere = self._node.shards.elsewhere()
@@ -241,9 +247,9 @@ class Deleter:
                 raise self._node.shards.not_owner(shard_id)
 
     def _plan_round(self, work: Mapping[int, Sequence[Tombstone]], version: int) -> DeletionRound:
-        """The request for each data node: owners get the deletions, all others only the version.
+        """Build the request for each data node: owners receive the tombstones, and other nodes only the version.
 
-        So writes that they coordinate later are newer than the deletion.
+        Sending the version ensures that writes that those nodes coordinate later are newer than the delete.
         """
         state = self._node.metadata.state
         found = DeletionRound(
@@ -268,14 +274,14 @@ class Deleter:
         return found
 
     async def _delete_at_owners(self, work: Mapping[int, Sequence[Tombstone]], version: int) -> None:
-        """Delete at every owner; write a hint for those that did not confirm where another one did.
+        """Send a delete to every owner, and write hints for owners that failed if another owner succeeded.
 
-        Shards may move meanwhile, and a node that confirmed may have ceased to be an owner before, by metadata that it
-        did not have yet: so the newest metadata, after all have answered, say whether every owner got the deletion. A
-        node that receives a copy later than that finds the deletion at an owner.
+        Shards may move concurrently, and a node with stale metadata may acknowledge a delete for a shard that it no
+        longer owns. After all nodes have responded, the latest metadata is therefore checked to confirm that every
+        owner has the delete. A node that receives a replica after that check copies the tombstones from an owner.
 
-        A crash before the hints are written leaves owners that differ, and a client without an answer: repair brings
-        the deletion to all owners of the shards where one has it.
+        If this node crashes before writing the hints, the client receives no response and the replicas may differ.
+        Anti-entropy repair then propagates the delete in every shard where at least one owner has it.
         """
         self._field_types.forget()
         found = self._plan_round(work, version)
@@ -312,7 +318,7 @@ class Deleter:
             )
 
     async def _send(self, found: DeletionRound) -> None:
-        """Send the deletion to the targets of a round, all at once, and note which of them did not confirm."""
+        """Send the delete to all targets of a round concurrently, and record the failures."""
         results = await asyncio.gather(
             *(self._delete_at_owner(owner, found.requests[owner]) for owner in found.targets), return_exceptions=True
         )
@@ -324,11 +330,11 @@ class Deleter:
                 raise result
 
     async def _retry(self, found: DeletionRound) -> None:
-        """Ask owners that are up again while fewer than a majority of a shard have deleted, but not for long."""
+        """Retry failed owners that are up, until each shard has a majority or the shard writer timeout expires."""
         deadline_s = self._node.clock.monotonic_s() + self._node.config.cluster.shard_writer_timeout_s
         while (again := found.below_majority(self._detector.down())) and self._node.clock.monotonic_s() < deadline_s:
             await asyncio.sleep(_RETRY_PAUSE_S)
-            # Their earlier answers still count for whether something may have been deleted.
+            # The earlier failures still determine whether anything may have been deleted.
             found.may_have_deleted = found.may_have_deleted or any(
                 _may_have_deleted(found.failures[owner]) for owner in again
             )
@@ -338,7 +344,7 @@ class Deleter:
             await self._send(found)
 
     async def _write_hints(self, found: DeletionRound) -> set[int]:
-        """Write a hint for every node that missed the deletion; returns the nodes for which that failed."""
+        """Write a hint for every node that missed the delete, and return the nodes whose hints could not be written."""
         missed_deletions = found.missed_deletions()
         if not self._handoff.is_open:
             return {owner for owner, _ in missed_deletions}
@@ -374,9 +380,9 @@ class Deleter:
 def add_tombstones(
     work: dict[int, list[Tombstone]], policy: RetentionPolicy, found: Sequence[Deletion], version: int
 ) -> None:
-    """Add deletions to every live shard of a policy that may hold points of their times. Pure.
+    """Add tombstones to ``work`` for each shard of a retention policy that overlaps a deletion's time range.
 
-    Raises RequestError for a condition that is too long to be stored with every shard.
+    Raises RequestError if a condition is too large to store in every shard.
     """
     for deletion in found:
         tombstone = Tombstone(deletion.measurement, deletion.predicate, deletion.min_ns, deletion.max_ns, version)
@@ -392,11 +398,11 @@ def add_tombstones(
 
 
 class DeletionRound(msgspec.Struct):
-    """One deletion at the nodes that have to get it: the request for each of them, and how it ended.
+    """One round of sending a delete: the request for each node, and the results.
 
-    ``keys``: the shards concerned; ``failures``: by node, those that did not confirm. ``targets``: nodes that are asked
-    in this round; the others were in an earlier one, of the same shards. ``may_have_deleted``: some node may have
-    deleted before.
+    ``keys`` identifies the affected shards. ``failures`` maps each node that did not acknowledge to its error.
+    ``targets`` lists the nodes to contact in this round; the other nodes were sent the same shards in an earlier round.
+    ``may_have_deleted`` is True if an earlier attempt may have deleted points.
     """
 
     requests: dict[int, DeleteRequest]
@@ -408,9 +414,9 @@ class DeletionRound(msgspec.Struct):
     may_have_deleted: bool = False
 
     def continue_from(self, earlier: DeletionRound) -> None:
-        """Take over the answers of an earlier round.
+        """Carry over the results of an earlier round.
 
-        Nodes that have got a shard since, or moved one on, are targets again.
+        A node becomes a target again if it has gained a shard since then, or responded that it is no longer an owner.
         """
         self.may_have_deleted = earlier.may_have_deleted or any(
             request.shards and _may_have_deleted(earlier.failures.get(node_id))
@@ -426,7 +432,7 @@ class DeletionRound(msgspec.Struct):
                 self.failures[node_id] = failure
 
     def missed_deletions(self) -> list[tuple[int, int]]:
-        """Nodes that did not confirm, each with a shard that it was to delete from and some owner has."""
+        """Return (node ID, shard ID) for each delete that a node missed and another owner of the shard applied."""
         return [
             (node_id, shard_id)
             for node_id in self.failures
@@ -435,10 +441,10 @@ class DeletionRound(msgspec.Struct):
         ]
 
     def below_majority(self, down: Collection[int]) -> dict[int, list[int]]:
-        """Owners that are up and failed, with their shards that fewer than a majority have deleted. Pure.
+        """Return the owners to retry, each with its shards in which only a minority has applied the delete.
 
-        Only shards that some owner has deleted. Without owners that would refuse again, or own the shard no more: newer
-        metadata name the nodes to ask instead.
+        Shards in which no owner applied the delete are excluded. Owners are excluded if they are down, rejected the
+        request as invalid, or no longer own the shard, in which case newer metadata identifies their successors.
         """
         found: dict[int, list[int]] = {}
         for shard_id, owners in self.owners.items():
@@ -450,12 +456,12 @@ class DeletionRound(msgspec.Struct):
         return found
 
     def is_deleted_somewhere(self, shard_id: int) -> bool:
-        """Whether an owner of the shard confirmed."""
+        """Return True if at least one owner of the shard acknowledged the delete."""
         return any(owner not in self.failures for owner in self.owners[shard_id])
 
 
 def _may_have_deleted(error: DSDBError | None) -> bool:
-    """Whether a node that answered so may have deleted something; None: it confirmed."""
+    """Return True if a node that returned ``error`` may have deleted points. None means that it succeeded."""
     if isinstance(error, NotOwner) or (isinstance(error, PeerUnreachable) and error.sent):
         return True
     return not isinstance(error, Unavailable | RequestError)
@@ -469,12 +475,12 @@ def raise_failures(
     may_have_deleted: bool = False,
     below_majority: Mapping[int, Sequence[int]] | None = None,
 ) -> None:
-    """Raise the error for the client, if there is one: each shard has an owner that deleted, and the others will. Pure.
+    """Raise an error unless each shard has enough acknowledgements and every failed owner has a hint.
 
-    ``owners``: those of each shard. ``failures``: nodes that did not confirm. ``without_hint``: those of them that have
-    no hint for the deletion. ``may_have_deleted``: nodes that are none of these may have deleted. ``below_majority``:
-    nodes that are up and did not confirm, with shards that too few have deleted. Raises Unavailable if no owner did
-    anything, else OutcomeUnknown.
+    ``owners`` maps each shard ID to its owners. ``failures`` holds the nodes that did not acknowledge, and
+    ``without_hint`` is the subset that has no hint. ``may_have_deleted`` indicates that an earlier attempt may have
+    deleted points. ``below_majority`` maps failed nodes that are up to their shards that lack a majority. Raises
+    Unavailable if nothing was deleted, and OutcomeUnknown otherwise.
     """
     undeleted = [shard_id for shard_id, those in owners.items() if all(owner in failures for owner in those)]
     if not undeleted and not without_hint and not below_majority:

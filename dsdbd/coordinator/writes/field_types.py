@@ -1,9 +1,10 @@
-"""Fixes the types of fields before points are stored, and finds the points that contradict them.
+"""Resolves field types before points are stored, and drops points with conflicting types.
 
-The first type of a field holds for its whole retention policy and is in the replicated metadata. Values of another type
-get a key of their own (``model.field_type``), so that replicas never disagree about a type, in whatever order batches
-reach them. Within one shard group a field has one type, as in InfluxDB 1.x: there a point with another one is most
-often a mistake of its sender. Only concurrent writes can give it two types; then both are stored and returned.
+A field's first type applies to the whole retention policy and is recorded in the replicated metadata. Values of any
+other type are stored under a separate key (``model.field_type``), so replicas never disagree about a type, regardless
+of the order in which batches arrive. As in InfluxDB 1.x, a field has one type within a shard group, because a different
+type is usually a client error. Only concurrent writes can give a field two types in a shard group, in which case both
+are stored and returned.
 """
 
 from __future__ import annotations
@@ -38,9 +39,9 @@ if TYPE_CHECKING:
     from dsdbd.model.columns import Bools, Points
 
 _FIELD_BYTES = 32
-"""What a field costs in a metadata command beside its name."""
+"""The size of a field in a metadata command, excluding its name."""
 _HELD_S = 60.0
-"""How long the types in a shard group are cached, in case this node is not told of a delete."""
+"""How long a shard group's field types are cached, in case this node misses a delete notification."""
 _MOST_HELD = 10_000
 _TypesKey = tuple[tuple[int, ...], str]
 """The IDs of the shards of a shard group, and a measurement."""
@@ -49,7 +50,7 @@ _ReadTypes = dict[_TypesKey, dict[str, FieldType]]
 
 
 class DroppedPoints(msgspec.Struct, frozen=True):
-    """Points of a write that were not stored, with the sentence that says why."""
+    """The number of points that a write dropped, and the reason."""
 
     reason: str
     count: int
@@ -58,13 +59,13 @@ class DroppedPoints(msgspec.Struct, frozen=True):
 
 
 class FieldTypes:
-    """Settles the types of the fields in points for one coordinator."""
+    """Resolves and registers the field types of the points that a coordinator writes."""
 
     def __init__(self, node: LocalNode, reader: SelectExecutor) -> None:
         self._node = node
         self._reader = reader
         self._held: dict[_TypesKey, tuple[float, dict[str, FieldType]]] = {}
-        """Types that were read earlier, with their expiry. They can accept a value but never reject one."""
+        """Cached field types with their expiry times. The cache is used to accept values, but never to reject them."""
         self._first_writes: dict[asyncio.Future[None], tuple[str, set[str]]] = {}
         """The unfinished writes that register fields, in order, each with its database and measurements."""
 
@@ -81,11 +82,11 @@ class FieldTypes:
         *,
         is_copy: bool,
     ) -> tuple[Sequence[Points], list[DroppedPoints]]:
-        """The points with each value under its key, registered in the metadata, and those that were dropped.
+        """Register the points' fields, and return the points keyed by field type along with any dropped points.
 
-        Every time must be covered by a shard group. ``is_copy``: the rows were stored before, in a backup or in a shard
-        that the metadata lost, so they are retained even if their shard group has another type. The caller completes
-        ``finished`` when the write has succeeded or failed.
+        A shard group must already exist for every timestamp. ``is_copy`` means that the rows come from a backup or from
+        a shard that the metadata lost, so they are retained even if their type conflicts with the shard group. The
+        caller must complete ``finished`` when the write has succeeded or failed.
         """
         if is_copy:
             if self._node.metadata.state.feature_level >= 1:
@@ -123,7 +124,7 @@ class FieldTypes:
         return settled, [DroppedPoints(first, count)] if count else []
 
     async def _wait_for_first_writes(self, database: str, points: Sequence[Points], own: asyncio.Future[None]) -> None:
-        """Wait for earlier writes that add fields to these measurements, because the shards lack their types."""
+        """Wait for earlier writes that add fields to the same measurements, whose types are not in the shards yet."""
         earlier = list(takewhile(lambda write: write[0] is not own, self._first_writes.items()))
         if earlier:
             sent = await run_or_offload(_column_count(points), _first_types, points)
@@ -134,7 +135,7 @@ class FieldTypes:
     async def _settle_samples(
         self, database: str, policy: RetentionPolicy, samples: Samples
     ) -> tuple[Samples, list[DroppedPoints]]:
-        """As ``settle``, where values of some field have several types."""
+        """Implement ``settle`` for samples in which some field has values of several types."""
         samples = samples.with_fields(
             [_with_key(one, policy.schema.get(one.measurement) or {}) for one in samples.fields]
         )
@@ -174,7 +175,7 @@ class FieldTypes:
         asked: Callable[[Sequence[Points]], dict[str, dict[str, FieldType]]],
         finished: asyncio.Future[None] | None = None,
     ) -> RetentionPolicy:
-        """Register what ``asked`` gives for the points, as far as it is new; returns the policy with it."""
+        """Register any new fields that ``asked`` extracts from the points, and return the updated retention policy."""
         commands = await run_or_offload(_column_count(points), lambda: _new_fields(policy, asked(points)))
         if commands and finished is not None:
             self._first_writes[finished] = database, {name for fields in commands for name in fields}
@@ -186,7 +187,10 @@ class FieldTypes:
     async def _find_conflicts(
         self, database: str, policy: RetentionPolicy, part: Points, fields: set[str], mask: Bools, read: _ReadTypes
     ) -> str:
-        """Clear the mask of rows with a value of another type than its shard group holds; returns why, or nothing."""
+        """Clear ``mask`` for rows whose field types conflict with their shard group.
+
+        Returns the message for the first conflict, or an empty string.
+        """
         columns = [(field_of(key), column) for key, column in part.fields.items() if field_of(key) in fields]
         reason = ""
         groups = policy.shard_groups
@@ -216,7 +220,7 @@ class FieldTypes:
         """
         state, names = self._node.metadata.state, {field.measurement for field in sent}
         if state.feature_level < 1:
-            # Nodes of the first release read one type of a field only.
+            # Nodes that run the first release can read only one type per field.
             return {name: dict(policy.schema.get(name) or {}) for name in names}
         now_s, cache, shards = monotonic(), self._held, tuple(shard.id for shard in group.shards)
         types: dict[str, dict[str, FieldType]] = {}
@@ -233,7 +237,7 @@ class FieldTypes:
             places = tuple(lookups.ShardPlace(owner, policy, group, shard) for shard in group.shards)
             found = await self._reader.shard_schemas(places, unknown, Cancellation(ReadOptions(accepts_stale=True)))
         except (Unavailable, NotFound):
-            # Values of two types are no harm: both are stored and answered.
+            # Accept the write. If a field ends up with two types, both are stored and returned.
             return types | {name: {} for name in unknown}
         if len(cache) + len(unknown) > _MOST_HELD:
             cache.clear()
@@ -250,12 +254,12 @@ def _new_fields(
 
 
 def _column_count(points: Sequence[Points]) -> int:
-    """Number of tables, or of the fields of samples."""
+    """Return the number of tables, or the number of fields if ``points`` is a ``Samples`` object."""
     return len(points.fields) if type(points) is Samples else len(points)
 
 
 def _first_types(points: Sequence[Points]) -> dict[str, dict[str, FieldType]]:
-    """By measurement and field the type that comes first."""
+    """Return the first type that each field has in the points, by measurement and field name."""
     asked: dict[str, dict[str, FieldType]] = {}
     for measurement, key, kind in columns_of(points):
         asked.setdefault(measurement, {}).setdefault(field_of(key), kind)
@@ -273,7 +277,7 @@ def _has_mixed_types(points: Sequence[Points]) -> bool:
 
 
 def _every_key(points: Sequence[Points]) -> dict[str, dict[str, FieldType]]:
-    """By measurement the keys and their types."""
+    """Return the type of every field key in the points, by measurement."""
     asked: dict[str, dict[str, FieldType]] = {}
     for measurement, key, kind in columns_of(points):
         asked.setdefault(measurement, {})[key] = kind
@@ -281,13 +285,13 @@ def _every_key(points: Sequence[Points]) -> dict[str, dict[str, FieldType]]:
 
 
 def _with_key(field: SampledField, known: Mapping[str, FieldType]) -> SampledField:
-    """The field with the key for its type."""
+    """Return the field with the storage key that corresponds to its type."""
     name = field_of(field.key)
     return field._replace(key=key_for(name, field.type, known.get(name, field.type)))
 
 
 def _contested_fields(samples: Samples, policy: RetentionPolicy) -> list[int]:
-    """Places of the fields of which there are values of several types, here or in earlier points."""
+    """Return the indexes of fields that have several types, in these samples or in earlier writes."""
     changed: dict[str, set[str]] = {}
     contested: set[tuple[str, str]] = set()
     for measurement, key, kind in samples.fields:
@@ -300,12 +304,12 @@ def _contested_fields(samples: Samples, policy: RetentionPolicy) -> list[int]:
 
 
 def _changed(known: Mapping[str, FieldType]) -> set[str]:
-    """The fields with several types."""
+    """Return the names of the fields that are registered with more than one type."""
     return {field_of(key) for key in known if field_of(key) != key}
 
 
 def _contested(part: Points, known: Mapping[str, FieldType], changed: set[str]) -> set[str]:
-    """The fields of which there are values of several types; ``changed``: those of earlier points."""
+    """Return the fields of ``part`` that have several types. ``changed`` lists fields already known to have several."""
     return {
         field_of(key)
         for key, column in part.fields.items()
@@ -314,7 +318,7 @@ def _contested(part: Points, known: Mapping[str, FieldType], changed: set[str]) 
 
 
 def _with_keys(part: Points, known: Mapping[str, FieldType]) -> Points:
-    """The same points with each column under the key for its type."""
+    """Return the points with each column under the storage key for its type."""
     fields = {}
     for key, column in part.fields.items():
         field = field_of(key)
@@ -323,7 +327,7 @@ def _with_keys(part: Points, known: Mapping[str, FieldType]) -> Points:
 
 
 def _copies_with_keys(points: Sequence[Points], policy: RetentionPolicy) -> list[Points]:
-    """Return stored rows under the keys of this retention policy, whose first types can differ from their origin's."""
+    """Rekey copied rows for this retention policy, whose first field types may differ from the source's."""
     tables: list[Points] = []
     for part in points:
         known = policy.schema.get(part.measurement) or {}
@@ -335,7 +339,7 @@ def _copies_with_keys(points: Sequence[Points], policy: RetentionPolicy) -> list
 def split_fields(
     fields: Mapping[str, Mapping[str, FieldType]],
 ) -> Iterator[dict[str, dict[str, FieldType]]]:
-    """New fields in pieces, each of which fits into one metadata command whatever characters the names have."""
+    """Split new fields into groups that each fit in one metadata command, regardless of the characters in names."""
     piece: dict[str, dict[str, FieldType]] = {}
     size_bytes = 0
     for measurement, types in fields.items():
@@ -351,7 +355,7 @@ def split_fields(
 
 
 def filter_rows(points: Sequence[Points], row_masks: Sequence[Bools]) -> tuple[list[Points], int]:
-    """The rows whose mask is True, and how many were left out."""
+    """Return the rows whose mask is True, and the number of rows that were removed."""
     remaining: list[Points] = []
     count = 0
     for part, mask in zip(points, row_masks, strict=True):

@@ -1,4 +1,4 @@
-"""Writes hints for the owners that missed a batch: this node delivers it when they are back."""
+"""Writes hints for owners that missed a batch, so that this node can deliver the batch when they recover."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _MAX_NODES_TRIED = 3
 
 
 class HintWriter:
-    """Hints for the batches of one coordinator; used on the event loop."""
+    """Writes hints for the batches that this node coordinates. Must be used on the event loop."""
 
     def __init__(self, node: LocalNode, detector: FailureDetector, handoff: HintedHandoff) -> None:
         self._node = node
@@ -27,11 +27,14 @@ class HintWriter:
         self._handoff = handoff
 
     def is_durable(self) -> bool:
-        """Whether a hint of this node may confirm a write: not while it drains, as its disk leaves the cluster."""
+        """Return True if a local hint may count as an acknowledgement.
+
+        It may not while this node is draining, because the node's disk is about to leave the cluster.
+        """
         return self._handoff.is_open and not self._is_draining()
 
     async def write_for_owners(self, write: ReplicatedBatch) -> None:
-        """Write a hint for each owner that may miss the batch, once all have answered or failed."""
+        """Write a hint for each owner that may be missing the batch. Call after all owners have responded or failed."""
         count = write.count
         for owner in write.missed_by:
             if await self.write(owner, write):
@@ -41,14 +44,16 @@ class HintWriter:
             write.decide()
         if self._handoff.is_open and count.confirmed:
             for owner in write.refused_by:
-                # Such as a field whose old type is not deleted there yet: repair brings both in the right order.
+                # For example, the owner has not yet applied a delete of the field's old type. Repair applies the delete
+                # and the write in the right order.
                 self._handoff.note_lost_hints(owner, [write.key])
 
     async def write(self, owner: int, write: ReplicatedBatch) -> bool:
-        """Write a hint for a node that may miss the batch; False where there is none.
+        """Write a hint for a node that may be missing the batch, and return True if the hint was written.
 
-        Where no owner has the batch, and none may have it, no hint is written: the client was told that nothing is
-        stored. Nor for figures of nodes, whose hints would take the room of others: repair brings them.
+        No hint is written if the batch is definitely not stored on any owner, because the client was told that nothing
+        was stored. Internal metrics also get no hints, because they would displace hints for user data; anti-entropy
+        repairs them instead.
         """
         if write.key.database == self._node.config.monitor.store_database:
             return False
@@ -64,7 +69,10 @@ class HintWriter:
         return True
 
     async def _ensure_remote_hint(self, owner: int, write: ReplicatedBatch) -> bool:
-        """Whether a hint for the owner is on a machine without a replica: this one, or another that takes it now."""
+        """Make sure that a node without a replica has a hint for the owner, and return True on success.
+
+        The local hint is sufficient if this node has no replica. Otherwise the hint is sent to another node.
+        """
         node, state = self._node, self._node.metadata.state
         if node.data_id not in write.confirmed_by:
             return not self._is_draining()

@@ -1,4 +1,4 @@
-"""Stores batches in this node's own shards, for its own coordinator and for other coordinators."""
+"""Stores batches in local shards, on behalf of the local coordinator and remote coordinators."""
 
 from __future__ import annotations
 
@@ -21,8 +21,10 @@ if TYPE_CHECKING:
     from dsdbd.storage import ShardKey, Store
 
 SLOW_STORE_S = 1.0
-"""An owner that takes longer to store a batch marks its replica as suspect, so that queries go to other replicas before
-any client is told that the points are stored."""
+"""If storing a batch takes longer than this, the owner marks its replica as suspect.
+
+Queries then use other replicas before the write is acknowledged to any client.
+"""
 Results = list[BaseException | None]
 """For each batch, None if the owner has it on stable storage, and otherwise the error."""
 
@@ -36,7 +38,7 @@ class LocalBatch(msgspec.Struct):
 
 
 class LocalWriter:
-    """The replicas of this node as a target of writes. Use it on the event loop."""
+    """Writes batches to this node's replicas. Must be used on the event loop."""
 
     def __init__(self, node: LocalNode, storage: LocalStore, repair: AntiEntropy) -> None:
         self._node = node
@@ -47,10 +49,10 @@ class LocalWriter:
         """The local shards that have accepted a batch since startup."""
 
     def store(self, batches: Sequence[LocalBatch], done: Callable[[Results], None]) -> None:
-        """Store at least one batch durably, and call ``done`` with the results after this method has returned.
+        """Durably store one or more batches, and call ``done`` with the results after this method has returned.
 
-        A batch fails with NotOwner if this node ceases to be an owner in the meantime, because the shard of a former
-        owner can be removed before the new owner has copied the batch. Raises Unavailable if the storage is not open.
+        A batch fails with NotOwner if this node ceases to be an owner during the write, because a previous owner's
+        replica can be removed before the new owner has copied the batch. Raises Unavailable if storage is not open.
         """
         store, loop = self._storage.require(), asyncio.get_running_loop()
         shard_ids = [one.key.shard_id for one in batches]

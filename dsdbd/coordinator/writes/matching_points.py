@@ -1,6 +1,7 @@
-"""Turns the points that a delete by value has found into time ranges of single series. Pure.
+"""Converts the points found by a delete by value into per-series time ranges. Performs no I/O.
 
-Points arrive as record batches in any order: the timestamp first, then one column for each tag key.
+Points arrive as record batches in any order. The first column is the timestamp, followed by one column for each tag
+key.
 """
 
 from __future__ import annotations
@@ -59,7 +60,7 @@ class MatchingPoints:
         return min(int(times[0]) for times in found), max(int(times[-1]) for times in found)
 
     def add_existing(self, batches: Sequence[Any]) -> None:
-        """Split the ranges at each of these points that does not match."""
+        """Split the ranges at every given point that does not match the delete condition."""
         for series, existing in _runs(batches):
             if series in self._coalesced:
                 times, gaps = self._coalesced[series]
@@ -84,7 +85,7 @@ class MatchingPoints:
 
 
 def _runs(batches: Sequence[Any]) -> Iterator[tuple[_TagValues, Int64s]]:
-    """Yield each stretch of rows that belong to one series."""
+    """Yield the tag values and timestamps of each run of consecutive rows from the same series."""
     for batch in batches:
         times, tags = batch.column(0).to_numpy(), batch.columns[1:]
         is_start: Bools = np.arange(len(times)) == 0

@@ -16,7 +16,7 @@ _INLINE_ROWS = 100
 async def run_or_offload(
     rows: int, function: Callable[_Args, _Result], *args: _Args.args, **kwargs: _Args.kwargs
 ) -> _Result:
-    """Call the function, in a thread if there are more rows than a thread switch is worth."""
+    """Call a function inline, or in a thread if ``rows`` is large enough to justify the thread switch."""
     if rows <= _INLINE_ROWS:
         return function(*args, **kwargs)
     return await asyncio.to_thread(function, *args, **kwargs)

@@ -1,7 +1,7 @@
-"""Writes points for clients: register new fields, create shard groups, split by shard, store at the owners.
+"""Coordinates client writes: registers fields, creates shard groups, splits by shard and sends to the owners.
 
-A point is acknowledged when the owners that its consistency level asks for have it on stable storage. The encoded batch
-is the same for every owner; nothing is parsed twice.
+A point is acknowledged when as many owners as its consistency level requires have stored it durably. Every owner
+receives the same encoded batch, so nothing is parsed twice.
 """
 
 from __future__ import annotations
@@ -54,12 +54,12 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("write")
 Forward = Callable[[str, str, "Sequence[Points]"], None]
-"""Takes database, policy and points."""
+"""A callback that receives the database, the retention policy and the points of a stored write."""
 EXPIRED_REASON = "points beyond retention policy"
 _LATE_S = 1.0
-"""Requests whose common write failed later than this are not stored one by one: their clients have waited enough."""
+"""If a combined write takes longer than this to fail, its requests are not retried individually."""
 _MAX_INLINE_COLUMNS = 2_000
-"""The types of this many columns are checked on the event loop."""
+"""The maximum number of columns whose types are checked on the event loop instead of in a thread."""
 _MAX_INLINE_SAMPLES = 16_384
 _MAX_INLINE_TABLES, _MAX_INLINE_ROWS = 8, 1_000
 """Writes up to these sizes are split and encoded on the event loop, which takes less than a millisecond."""
@@ -75,7 +75,7 @@ class Together(enum.Enum):
 
 
 class PointsWriter:
-    """The coordinator of writes; one per node."""
+    """Coordinates writes. Each node has one instance."""
 
     def __init__(
         self,
@@ -89,7 +89,10 @@ class PointsWriter:
         field_types: FieldTypes,
         forward: Forward | None,
     ) -> None:
-        """``forward``: is told, from any thread, of points that were stored where the policy has subscriptions."""
+        """Initialize the writer.
+
+        ``forward`` is called, from any thread, with the points stored in a retention policy that has subscriptions.
+        """
         self._node = node
         self._storage = storage
         self.clock = clock
@@ -108,14 +111,13 @@ class PointsWriter:
     async def write(
         self, *, database: str, policy: str, points: Sequence[Points], consistency: Consistency | None
     ) -> list[DroppedPoints]:
-        """Store points; returns those that were dropped and why, where the rest is stored.
+        """Store points, and return any points that were dropped, with the reasons.
 
-        ``consistency``: None where the client named no level; then that of the policy holds, if it has one.
-
-        Raises NotFound, RequestError, Unavailable (nothing stored) or OutcomeUnknown.
+        If ``consistency`` is None, the retention policy's consistency level applies, if it has one. Raises NotFound,
+        RequestError, Unavailable (nothing was stored) or OutcomeUnknown.
         """
         if database == self._node.config.monitor.store_database:
-            # The figures that nodes store about themselves are no work for clients.
+            # Internal metrics are not counted in the client write statistics.
             return await self._write(database, policy, points, consistency)
         self.stats.req += 1
         self.stats.point_req += count_rows(points)
@@ -137,19 +139,20 @@ class PointsWriter:
     async def restore(
         self, *, database: str, policy: str, points: Sequence[Points], consistency: Consistency | None
     ) -> list[DroppedPoints]:
-        """Store rows of a backup, each with the version it had; returns and raises as ``write`` does.
+        """Store rows from a backup with their original versions. The result and errors are the same as for ``write``.
 
-        A newer row or deletion wins against them. Subscriptions do not get them.
+        Newer rows and deletes take precedence over the restored rows. The rows are not forwarded to subscriptions.
         """
         newest = max((part.newest_version(0) for part in points), default=0)
-        # A write that follows must win against them.
+        # Subsequent writes must have higher versions than the restored rows.
         self.clock.observe(newest)
         return await self._write(database, policy, points, consistency, newest, has_keys=True)
 
     async def rewrite(self, *, database: str, policy: str, points: Sequence[Points], version: int) -> None:
-        """Store points that were read with all owners, as if they had been written earlier: later writes win.
+        """Store points on all owners with an earlier ``version``, so that later writes take precedence.
 
-        Raises PartialWrite where one cannot be stored, and as ``write`` does. Subscriptions do not get them.
+        The points must have been read from all owners. They are not forwarded to subscriptions. Raises PartialWrite if
+        any point cannot be stored, and the same errors as ``write``.
         """
         dated = [structs.replace(part, versions=np.full(len(part), version, dtype=np.int64)) for part in points]
         dropped = await self._write(database, policy, dated, Consistency.ALL, version, keep_expired=True)
@@ -157,7 +160,7 @@ class PointsWriter:
             raise PartialWrite(f"partial write: {dropped[0].reason} dropped={sum(drop.count for drop in dropped)}")
 
     def owes(self, uuid: str) -> bool | None:
-        """Whether a node may miss writes that this one coordinated; None where this one writes no hints."""
+        """Return True if a node may be missing writes that this node coordinated, or None if hinted handoff is off."""
         if not self._handoff.is_open:
             return None
         owner = next((node.id for node in self._node.metadata.state.data_nodes if node.uuid == uuid), None)
@@ -198,7 +201,7 @@ class PointsWriter:
         return Together.STORED
 
     async def finish(self) -> None:
-        """Wait for the owners that are still storing although the client has its answer."""
+        """Wait for replica writes that are still in progress after the client has received its response."""
         await self._replicas.finish()
         await self.clock.close()
 
@@ -214,11 +217,11 @@ class PointsWriter:
         keep_expired: bool = False,
         is_all_or_nothing: bool = False,
     ) -> list[DroppedPoints]:
-        """The whole path of a write in order; returns the points that were dropped.
+        """Run all steps of a write, and return the points that were dropped.
 
-        ``newest_version``: the greatest version of the rows, where each has its own; None where the write gets one.
-        ``has_keys``: the values have the keys under which they are stored, as in a backup. ``keep_expired``: store
-        points that the retention policy is about to delete, too. ``is_all_or_nothing``: store nothing if a point is
+        ``newest_version`` is the highest row version if the rows already have versions, or None to assign a new
+        version. ``has_keys`` means that the fields already have their storage keys, as in a backup. ``keep_expired``
+        also stores points that are beyond the retention policy. ``is_all_or_nothing`` stores nothing if any point is
         dropped.
         """
         policy = self._policy(database, policy_name)
@@ -284,7 +287,7 @@ class PointsWriter:
                 points, dropped = self._drop_expired(policy, points)
             policy = await self._ensure_shard_groups(database, policy, points)
         if is_new:
-            # Before new fields are registered, so that rejected points leave nothing in the metadata.
+            # Check this before registering new fields, so that rejected points leave nothing in the metadata.
             points, rejected = await self.admission.filter(database, policy, points)
             dropped += rejected
         if is_new and not is_ready:
@@ -296,12 +299,12 @@ class PointsWriter:
         return policy, points, dropped
 
     def _is_covered(self, points: Sequence[Points], policy: RetentionPolicy, now_ns: int) -> bool:
-        """Whether the metadata covers every row as it is: field types, shard groups and retention."""
+        """Return True if all rows have registered field types and existing shard groups, and none has expired."""
         return have_first_types(points, policy) and is_covered(points, policy, now_ns)
 
     @property
     def _is_upgraded(self) -> bool:
-        """Whether every node of the cluster reads samples and packed batches, which the first release does not."""
+        """True if every node can decode samples and compressed batches, which the first release cannot."""
         return self._node.metadata.state.feature_level >= 1
 
     def _sendable(self, points: Sequence[Points]) -> Sequence[Points]:
@@ -326,16 +329,18 @@ class PointsWriter:
         else:
             remaining, count = filter_rows(points, [part.time_ns >= oldest_ns for part in points])
         if count and clock_problem(self._node, self._detector, self.clock):
-            # A client drops points that are refused as too old. Stored, retention removes them if they are.
+            # The clock may be wrong, and clients discard points that are rejected as too old. Store the points;
+            # retention removes them later if they have really expired.
             return points, []
         return remaining, [DroppedPoints(EXPIRED_REASON, count)] if count else []
 
     async def _ensure_shard_groups(
         self, database: str, policy: RetentionPolicy, points: Sequence[Points]
     ) -> RetentionPolicy:
-        """The policy with a shard group for every time; groups that are missing are created in one command.
+        """Create any missing shard groups for the points, and return the updated retention policy.
 
-        Neighbours of another duration may cut an interval in pieces, hence the second round.
+        The groups are created in one command. More rounds may be needed if adjacent groups with a different duration
+        split an interval.
         """
         for _ in range(3):
             most = limits.MAX_SHARD_GROUPS_PER_WRITE
@@ -361,7 +366,10 @@ class PointsWriter:
     def _split(
         self, database: str, policy: RetentionPolicy, points: Sequence[Points], version: int
     ) -> list[ShardWrite]:
-        """Return the encoded batch of each shard. New series of local shards get their IDs before the timeout runs."""
+        """Return the encoded batch for each shard.
+
+        New local series are assigned IDs before the write timeout starts.
+        """
         store, own, is_upgraded = self._storage.opened, self._node.data_id, self._is_upgraded
         parts = []
         for shard, own_points in split_by_shard(points, policy.shard_groups, may_join=is_upgraded):
@@ -374,9 +382,10 @@ class PointsWriter:
     async def receive(
         self, shard_id: int, encoded: bytes, metadata_index: int, floor: int = 0, hint: int | None = None
     ) -> None:
-        """Store one batch as ``receive_all`` does, and raise its error.
+        """Store one batch like ``receive_all``, but raise its error instead of returning it.
 
-        ``hint``: the owner that is missing the batch. This node then writes a hint and does not store the points.
+        If ``hint`` is set, it is the ID of an owner that missed the batch. This node then stores a hint for that owner
+        instead of storing the points.
         """
         if hint is None:
             results = await self.receive_all([ShardBatch(shard_id, encoded, True)], metadata_index, floor)
@@ -471,7 +480,7 @@ def _is_small(points: Sequence[Points]) -> bool:
 
 
 def _batch(version: int, parts: Sequence[Points]) -> Batch:
-    """The batch of one shard; rows that have versions of their own keep them."""
+    """Build the batch for one shard. Rows that already have versions keep them."""
     if type(parts) is Samples:
         return Batch(version, parts)
     return Batch(max(part.newest_version(version) for part in parts), tuple(parts))

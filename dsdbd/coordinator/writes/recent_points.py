@@ -1,8 +1,8 @@
-"""Counts the points of the last ten seconds by measurement and by sender, for ``dsdb top`` and the metrics. Pure.
+"""Counts the points of the last ten seconds by measurement and by sender, for ``dsdb top`` and the metrics.
 
-The seconds are divided in slices, so that the oldest can be forgotten. Clients choose the names, so that there may be
-any number of them: a slice that gets too many forgets those with the fewest points. A name with more than a thousandth
-of the points of a slice is hardly ever among these.
+The window is divided into slices, so that the oldest slice can be discarded. Clients choose the names, so their number
+is unbounded, and a slice with too many names evicts those with the fewest points. A name that accounts for more than
+0.1% of a slice's points is almost never evicted. This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -22,19 +22,19 @@ if TYPE_CHECKING:
 
 SLICE_S = 2.0
 SLICES = 5
-"""Together ten seconds, the interval in which most agents write: a shorter time would show each only now and then."""
+"""The slices span ten seconds, the write interval of most agents. A shorter window would show agents intermittently."""
 _MOST_COUNTED_FIELDS = 20_000
-"""In a slice: to count so many takes some milliseconds of the event loop."""
+"""The number of fields per slice after which writes are sampled. Counting this many takes a few milliseconds."""
 _MAX_UNCOUNTED_SAMPLES = 1_024
 """Small writes are counted together, which takes a fraction of the time because the code is in the CPU's caches."""
 _WEIGHT = 8
 _GOLDEN_RATIO = 0.618033988749895
-"""Its multiples, without their whole parts, have no rhythm: clients that take turns are counted alike."""
+"""The fractional parts of its multiples are aperiodic, so sampling is fair to clients that write in rotation."""
 Name = TypeVar("Name", bound="Hashable")
 
 
 class _Slice(dict[Name, int]):
-    """Points by name. A new name begins with 0, so that counting a known one is a single step."""
+    """Point counts by name. Missing names default to 0, so incrementing a known name needs no extra check."""
 
     def __missing__(self, name: Name) -> int:
         if len(self) >= 2 * MAX_COUNTED_NAMES:
@@ -45,25 +45,25 @@ class _Slice(dict[Name, int]):
 
 
 class RecentCounts(Generic[Name]):
-    """Points by name in the last complete slices; use it on one thread."""
+    """Point counts by name for the most recent complete slices. Not thread-safe."""
 
     def __init__(self) -> None:
         self.now: _Slice[Name] = _Slice()
-        """The present slice."""
+        """The current slice."""
         self._slices: deque[tuple[float, Mapping[Name, int]]] = deque(maxlen=SLICES)
         """Duration and counts of each slice."""
 
     def add(self, name: Name, points: int) -> None:
-        """Count points in the present slice."""
+        """Add points to a name's count in the current slice."""
         self.now[name] += points
 
     def end_slice(self, took_s: float) -> None:
-        """Begin the next slice; the present one took so long."""
+        """Close the current slice, which lasted ``took_s`` seconds, and start a new slice."""
         self._slices.append((took_s, _greatest(self.now, MAX_COUNTED_NAMES)))
         self.now = _Slice()
 
     def rates(self, most: int) -> dict[Name, float]:
-        """Points per second of the names with the highest rates, the highest first."""
+        """Return the points per second of the ``most`` busiest names, in descending order."""
         total: Counter[Name] = Counter()
         for _, counts in self._slices:
             total.update(counts)
@@ -72,9 +72,10 @@ class RecentCounts(Generic[Name]):
 
 
 class RecentPoints:
-    """Points that clients wrote through this node. ``measurements``: by database and measurement.
+    """Counts the points that clients have recently written through this node.
 
-    ``senders``: by user, or by address or input where there is no user.
+    ``measurements`` counts by database and measurement. ``senders`` counts by user, or by client address or input if
+    there is no user.
     """
 
     def __init__(self) -> None:
@@ -107,7 +108,7 @@ class RecentPoints:
         self._uncounted, self._uncounted_samples = [], 0
 
     def _weight(self, fields: int) -> int:
-        """For how many writes of samples one counts: where there are many, one of eight for all."""
+        """Return the sampling weight of a write: 1 normally; under load, 8 for one write in eight and otherwise 0."""
         self._counted_fields += fields
         if self._counted_fields <= _MOST_COUNTED_FIELDS:
             return 1
@@ -115,7 +116,7 @@ class RecentPoints:
         return _WEIGHT if self._turn * _WEIGHT < 1 else 0
 
     def end_slice(self, took_s: float) -> None:
-        """Begin the next slice; the present one took so long."""
+        """Close the current slice, which lasted ``took_s`` seconds, and start a new slice."""
         self._count_samples()
         self._counted_fields = 0
         self.measurements.end_slice(took_s)
@@ -123,5 +124,5 @@ class RecentPoints:
 
 
 def _greatest(counts: Mapping[Name, int], most: int) -> dict[Name, int]:
-    """The names with the highest counts, the highest first."""
+    """Return the ``most`` names with the highest counts, in descending order."""
     return dict(heapq.nlargest(most, counts.items(), key=itemgetter(1)))

@@ -70,7 +70,7 @@ class _OwnerQueue:
 
 
 class RemoteWriter:
-    """The other owners as a target of writes. Use it on the event loop."""
+    """Writes batches to replicas on other nodes. Must be used on the event loop."""
 
     def __init__(self, node: LocalNode, detector: FailureDetector, handoff: HintedHandoff) -> None:
         self._node = node
@@ -82,7 +82,7 @@ class RemoteWriter:
         self._bytes.fit_into(node.memory, Share.REQUESTS)
 
     def store(self, owner: int, batches: Sequence[ShardBatch], done: Callable[[Results], None]) -> None:
-        """Send at least one batch to an owner, and call ``done`` with the results after this method has returned.
+        """Send one or more batches to an owner, and call ``done`` with the results after this method has returned.
 
         Raises Overloaded if too many bytes are in flight.
         """
@@ -134,7 +134,7 @@ class RemoteWriter:
             start += len(one.batches)
 
     async def _request(self, owner: int, batches: list[ShardBatch]) -> Results:
-        """Send one request. An error of the request is the result of all its batches."""
+        """Send batches in one request. If the request fails, its error is the result for every batch."""
         node = self._node
         state = node.metadata.state
         peer = lookups.data_node(state, owner)
@@ -158,7 +158,7 @@ class RemoteWriter:
 
 
 def _limited(batches: list[ShardBatch]) -> list[list[ShardBatch]]:
-    """Split batches into requests that have at most ``_MAX_REQUEST_BYTES``, or a single batch."""
+    """Split batches into groups of at most ``_MAX_REQUEST_BYTES``. A larger batch forms a group by itself."""
     groups: list[list[ShardBatch]] = []
     free_bytes = -1
     for batch in batches:

@@ -48,15 +48,17 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("write")
 _MAX_OWNERS_TRIED = 3
-"""Owners that a batch is offered to one after another, while the shard moves on from each."""
+"""The maximum number of successive owners to try for a batch if the shard keeps moving."""
 _REFRESH_TIMEOUT_S = 2.0
 _SLOW_OWNER_TIMEOUT_S = 2 * SLOW_STORE_S
-"""How long a write that has enough confirmations waits for the other owners that are up. Longer than it takes to find
-that a node is down, and shorter than the time-outs of clients."""
+"""How long a write that has enough acknowledgements waits for the remaining reachable owners.
+
+This is longer than failure detection takes, and shorter than typical client timeouts.
+"""
 
 
 class WriteStats(msgspec.Struct):
-    """Counters of this node as a coordinator."""
+    """Statistics for the writes that this node coordinates."""
 
     req: int = 0
     point_req: int = 0
@@ -68,7 +70,7 @@ class WriteStats(msgspec.Struct):
     write_partial: int = 0
 
     def figures(self) -> dict[str, int]:
-        """The counters with the names of InfluxDB 1.x."""
+        """Return the counters under their InfluxDB 1.x names."""
         return {
             "pointReq": self.point_req,
             "pointReqLocal": self.point_req_local,
@@ -91,7 +93,7 @@ class ShardWrite(msgspec.Struct):
 
 
 class ReplicaWriter:
-    """Stores batches at the owners of shards; one per node, used on the event loop."""
+    """Replicates batches to shard owners. Each node has one instance, used on the event loop."""
 
     def __init__(
         self,
@@ -109,19 +111,20 @@ class ReplicaWriter:
         self.stats = WriteStats()
         self._background: set[asyncio.Task[None]] = set()
         self._in_flight: set[ReplicatedBatch] = set()
-        """Batches that some owner misses and has no hint for yet."""
+        """Batches that have not yet been stored or hinted for every owner."""
         self._slow_owners: dict[int, int] = {}
-        """Owners that a write stopped waiting for, each with the number of batches it still has to answer."""
+        """Owners that a write has stopped waiting for, each with its number of overdue batches."""
 
     async def store(self, parts: Sequence[ShardWrite], consistency: Consistency | None, *, is_new: bool) -> None:
-        """Store each batch at every owner of its shard, and return as soon as enough owners have confirmed.
+        """Store each batch on every owner of its shard, and return as soon as enough owners have acknowledged.
 
-        If ``waits_for_all_owners``, the remaining owners have also responded, except slow ones, so a query through any
-        node that is up finds the points. An owner that fails while another owner has the batch gets a hint. Nodes that
-        are receiving a copy of the shard get the batch once the outcome is decided, and are not counted.
+        If ``waits_for_all_owners`` is true, this method also waits for the remaining owners, except slow ones, so that
+        a query through any reachable node finds the points. An owner that fails while another owner has the batch gets
+        a hint. Nodes that are receiving a shard transfer get the batch once the outcome is decided, and are not
+        counted.
 
-        ``is_new``: the version was assigned just now, and is raised if an owner has seen far newer versions. Raises
-        Unavailable or RequestError if nothing was stored, and otherwise OutcomeUnknown.
+        ``is_new`` means that the version was just assigned, and may be raised if an owner has seen much newer versions.
+        Raises Unavailable or RequestError if nothing was stored, and otherwise OutcomeUnknown.
         """
         loop = asyncio.get_running_loop()
         ready: asyncio.Future[None] = loop.create_future()
@@ -167,7 +170,7 @@ class ReplicaWriter:
         return write
 
     def _send_to_owners(self, writes: Sequence[ReplicatedBatch]) -> None:
-        """Make the first attempt at every owner, with all batches for that owner together."""
+        """Send the first attempt to every owner, grouping all batches for the same owner."""
         by_owner: dict[int, list[tuple[ReplicatedBatch, ShardBatch]]] = {}
         for write in writes:
             pair = write, ShardBatch(write.key.shard_id, write.encoded, write.is_new)
@@ -210,7 +213,7 @@ class ReplicaWriter:
                 self._run_in_background(self._store_and_count(owner, write, [result]))
 
     def may_miss_writes(self, owner: int) -> bool:
-        """Whether an owner may miss a batch that is stored, for the client or soon, and that has no hint yet."""
+        """Return True if an owner may be missing an in-flight or acknowledged batch that has no hint yet."""
         late_s = time.monotonic() - SLOW_STORE_S
         return owner in self._slow_owners or any(
             owner in write.missed_by or (write.started_s < late_s and owner in (write.waiting_for or ()))
@@ -218,9 +221,10 @@ class ReplicaWriter:
         )
 
     def _stop_waiting_for_slow(self, write: ReplicatedBatch) -> None:
-        """Stop waiting for the owners that have not answered, also in later writes until they have answered this one.
+        """Mark the owners that have not responded as slow, and stop waiting for them.
 
-        The client is told as soon as enough others have the batch.
+        Later writes also do not wait for these owners until they respond to this write. The write is acknowledged as
+        soon as enough other owners have the batch.
         """
         if write.waiting_for:
             write.slow, write.waiting_for = write.waiting_for, set()
@@ -229,7 +233,7 @@ class ReplicaWriter:
             write.decide()
 
     def _owner_answered(self, owner: int, write: ReplicatedBatch) -> None:
-        """An owner has confirmed or failed: no write waits for it any more."""
+        """Record that an owner has acknowledged or failed, and finish the write if it was the last one pending."""
         if write.waiting_for:
             write.waiting_for.discard(owner)
         if owner in write.slow:
@@ -252,7 +256,7 @@ class ReplicaWriter:
         write.decide()
 
     async def finish(self) -> None:
-        """Wait for the owners that are still storing although the client has its response."""
+        """Wait for replica writes that are still in progress after the client has received its response."""
         deadline_s = time.monotonic() + self._node.config.cluster.write_timeout_s
         # Polled, because an event would slow down every write for the sake of one shutdown.
         while (self._in_flight or self._background) and time.monotonic() < deadline_s:  # noqa: ASYNC110 - see above
@@ -264,19 +268,19 @@ class ReplicaWriter:
         task.add_done_callback(self._background.discard)
 
     async def _store_and_count(self, owner: int, write: ReplicatedBatch, first: Results) -> None:
-        """Store at one owner, or at its successor, and count the response. Raises nothing.
+        """Store a batch on an owner or its successor, and count the response. Never raises.
 
-        ``first``: the result of the first attempt, or empty if there was no attempt yet.
+        ``first`` holds the result of the first attempt, or is empty if no attempt has been made.
         """
         count = write.count
         try:
             write.confirm(await self._store_at_owner(owner, write, first))
         except RequestError as error:
-            # It would refuse the batch again and again, so that a hint would be of no use.
+            # The owner would reject the batch on every retry, so a hint would be useless.
             write.refused_by.append(owner)
             count.refuse(error)
         except NotOwner as error:
-            # It may have stored the batch before it learned that it is no owner, and an owner may copy it from there.
+            # The node may have stored the batch before it lost ownership, and the new owner may copy the batch from it.
             write.missed_by.append(owner)
             count.note_unknown(OutcomeUnknown(error.message))
         except PeerUnreachable as error:
@@ -298,11 +302,11 @@ class ReplicaWriter:
         self._owner_answered(owner, write)
 
     async def _store_at_owner(self, owner: int, write: ReplicatedBatch, first: Results) -> int:
-        """Store at an owner, or at its successor where the shard has moved; returns the id of that node.
+        """Store a batch on an owner, or on its successor if the shard has moved, and return that node's ID.
 
-        Raises what that node answers. An owner that hands on a shard knows of the move no later than the metadata do,
-        so that newer metadata name the new owner. An owner that refuses the version, or takes it while others refuse
-        it, gets the batch again with a higher one.
+        Raises the error that the node returns. An owner reports a move only after the move is in the metadata, so
+        refreshed metadata identifies the new owner. If any owner rejects the version, all owners receive the batch
+        again with a higher version.
         """
         moves = 0
         while True:
@@ -331,10 +335,10 @@ class ReplicaWriter:
                 write.count.older_version_stored = True
 
     async def _raise_version(self, write: ReplicatedBatch, seen: int) -> None:
-        """Give the batch a version above the newest that an owner has seen, and store it so at all owners.
+        """Raise the batch's version above ``seen``, and resend the batch to the owners that have acknowledged it.
 
-        Once the client has its answer the batch keeps its version: later writes must stay newer. Then enough owners
-        have taken it, or none could confirm it. Raises Unavailable where this node may give no version.
+        Once the client has its response, the version no longer changes, because later writes must remain newer. Raises
+        Unavailable if this node cannot currently assign versions.
         """
         write.version_lock = write.version_lock or asyncio.Lock()
         async with write.version_lock:
@@ -363,9 +367,9 @@ class ReplicaWriter:
         return found
 
     async def _store_at_receiver(self, node_id: int, write: ReplicatedBatch) -> None:
-        """Store at a node that is receiving a copy of the shard, once an owner may have the batch; raises nothing.
+        """Send a batch to the target of a shard transfer, once an owner may have stored it. Never raises.
 
-        Batches that it misses are found when it compares its copy with that of an owner.
+        The target recovers any batches that it misses when it compares its replica with an owner's.
         """
         await asyncio.wait({write.decided})
         if not write.count.confirmed and not write.count.unknown and not write.count.older_version_stored:
@@ -378,9 +382,10 @@ class ReplicaWriter:
             write.missed_by_receivers.append(node_id)
 
     async def _store_at(self, owner: int, write: ReplicatedBatch, *, check_version: bool) -> None:
-        """Store at one node, this one or another.
+        """Store a batch on one node, which may be local or remote.
 
-        ``check_version``: another node is to refuse a version that is far below the newest it has seen (VersionBehind).
+        If ``check_version`` is true, a remote node raises VersionBehind for a version far below the newest that it has
+        seen.
         """
         response: asyncio.Future[Results] = asyncio.get_running_loop().create_future()
         pair = write, ShardBatch(write.key.shard_id, write.encoded, check_version)
@@ -406,10 +411,10 @@ class ReplicaWriter:
             asyncio.get_running_loop().call_soon(done, results)
 
     async def _write_hints(self, write: ReplicatedBatch) -> None:
-        """Write hints for the owners that may be missing the batch, and then for the nodes that are receiving a copy.
+        """Write hints for the owners that may be missing the batch, and then for the targets of shard transfers.
 
-        A crash before this ends leaves replicas that differ. The receivers wait for the decision, which may wait for
-        the hints of the owners.
+        A crash before this method finishes leaves the replicas inconsistent. Owners come first because transfer targets
+        wait for the write's outcome, which may depend on the owners' hints.
         """
         try:
             await self._hints.write_for_owners(write)
@@ -422,7 +427,7 @@ class ReplicaWriter:
 
 
 def _error_of(parts: Sequence[ShardWrite], writes: Sequence[ReplicatedBatch], timeout_s: float) -> DSDBError:
-    """Return the error of a write of which at least one part is not confirmed."""
+    """Return the error for a write in which at least one shard was not acknowledged."""
     failures: list[DSDBError] = []
     for write in writes:
         shard_id, count = write.key.shard_id, write.count

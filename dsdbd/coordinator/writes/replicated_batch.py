@@ -1,4 +1,4 @@
-"""The state of one batch on its way to the owners of its shard: who confirmed it, who missed it, who is waited for."""
+"""The replication state of one batch: which owners have acknowledged it, missed it or not yet responded."""
 
 from __future__ import annotations
 
@@ -18,21 +18,22 @@ if TYPE_CHECKING:
 
 
 class ReplicatedBatch(msgspec.Struct, eq=False):
-    """A batch and what became of it at each owner.
+    """A batch and the result of writing it to each owner.
 
-    ``sent_to``: every owner it was or will be sent to. ``missed_by``: those that may miss it. ``refused_by``: those
-    that will not take it. ``missed_by_receivers``: nodes that are receiving a copy of the shard and may miss the batch.
+    ``sent_to`` holds every owner that the batch was or will be sent to. ``missed_by`` lists the owners that may be
+    missing it, and ``refused_by`` lists the owners that rejected it permanently. ``missed_by_receivers`` lists the
+    shard transfer targets that may be missing it.
 
-    ``revision`` counts the versions that the batch has had; ``confirmed_by``: owners of the present one.
-    ``version_checked``: owners that have compared a version of it with the newest they had seen. What they saw after
-    that was confirmed, if at all, while this write was under way, so they need not compare again. ``client_waits``: for
-    the outcome.
+    ``revision`` counts how often the batch's version was raised, and ``confirmed_by`` lists the owners that
+    acknowledged the current version. ``version_checked`` holds the owners that have compared a version of the batch
+    with the newest version they had seen. Any write that they saw later is concurrent with this write, so they do not
+    need to check again. ``client_waits`` is True while the client is waiting for the outcome.
 
-    ``waiting_for``: owners that are to answer before the client is told that enough have the batch; None where it does
-    not wait for more than these. ``slow``: those that did not answer in time.
+    ``waiting_for`` holds the owners that must respond before the write is acknowledged, or is None if the write waits
+    only for its consistency level. ``slow`` holds the owners that did not respond in time.
 
-    ``unanswered``: the number of attempts that are in progress. ``takes_hints``: False if the coordinator is the only
-    owner, because its hint would be no safer than its WAL. ``on_decided`` is called once, when ``decided`` is done.
+    ``unanswered`` is the number of attempts in progress. ``takes_hints`` is False if the coordinator is the only owner,
+    because a local hint would be no safer than the WAL. ``on_decided`` is called once, when ``decided`` is done.
     """
 
     key: ShardKey
@@ -60,16 +61,16 @@ class ReplicatedBatch(msgspec.Struct, eq=False):
     started_s: float = msgspec.field(default_factory=time.monotonic)
 
     def confirm(self, owner: int) -> None:
-        """An owner has the batch with its present version."""
+        """Record that an owner has stored the current version of the batch."""
         self.confirmed_by.append(owner)
         self.count.confirm()
 
     def may_replace_version(self) -> bool:
-        """Whether no client was told anything of this write: later writes may count on its version from then on."""
+        """Return True if the client is still waiting for the outcome, so no later write depends on the version yet."""
         return self.client_waits and not self.decided.done()
 
     def replace_version(self, batch: Batch, encoded: bytes) -> list[int]:
-        """Replace the batch by the same with a higher version; returns the owners that need it once more."""
+        """Replace the batch with a copy that has a higher version, and return the owners that need it resent."""
         self.batch, self.encoded = batch, encoded
         self.revision += 1
         self.count.restart()
@@ -79,7 +80,7 @@ class ReplicatedBatch(msgspec.Struct, eq=False):
         return resend_to
 
     def decide(self) -> None:
-        """Answer the client, if enough is known."""
+        """Mark the write as decided if its outcome is known and no owner still has to be waited for."""
         if not self.waiting_for and self.count.verdict() is not Verdict.PENDING and not self.decided.done():
             self.decided.set_result(None)
             self.on_decided()

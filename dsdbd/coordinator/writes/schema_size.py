@@ -1,4 +1,4 @@
-"""SchemaSize: estimates the memory of the measurement and field names in the metadata.
+"""Estimates the memory used by the measurement and field names in the metadata.
 
 Names remain in the metadata after their points have expired, until DROP MEASUREMENT removes them.
 """
@@ -13,13 +13,13 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState
 
 _MEASUREMENT_BYTES, _FIELD_BYTES = 300, 100
-"""Memory of a measurement and of a field, besides their names."""
+"""The memory overhead of a measurement and of a field, excluding their names."""
 _MIN_PAUSE_S, _PAUSE_FACTOR = 1.0, 50
-"""The names are counted again after this time, or after this multiple of the CPU time of the last count."""
+"""The interval between counts is the larger of this minimum and this multiple of the last count's CPU time."""
 
 
 def schema_bytes(state: MetaState) -> int:
-    """Return the estimated memory of the names of all retention policies."""
+    """Return the estimated memory used by the measurement and field names in all retention policies."""
     return sum(
         _MEASUREMENT_BYTES + len(name) + _FIELD_BYTES * len(fields) + sum(map(len, fields))
         for database in state.databases.values()
@@ -37,7 +37,7 @@ class SchemaSize:
         self._next_s = 0.0
 
     async def update(self, state: MetaState) -> None:
-        """Count again if the metadata has changed and the last count is not recent."""
+        """Recompute the size if the metadata has changed and the minimum interval has elapsed."""
         if state.index != self._index and time.monotonic() >= self._next_s:
             self._index, self._next_s = state.index, time.monotonic() + _MIN_PAUSE_S
             await asyncio.to_thread(self._count, state)

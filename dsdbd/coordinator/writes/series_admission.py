@@ -42,16 +42,17 @@ if TYPE_CHECKING:
 
 PATH = "/internal/read/series"
 LIMIT, MEMORY = "series_limit", "memory"
-"""The causes of a rejection, as the metrics label them."""
+"""The causes of a rejection, as used in metric labels."""
 _SHOWN_KEY_BYTES = 200
 _SCHEMA_FRACTION = 0.5
-"""The limit of the names in the metadata, relative to the memory for the series index."""
+"""The memory limit for names in the metadata, as a fraction of the series index budget."""
 
 
 class SeriesRequest(msgspec.Struct, frozen=True):
-    """The series keys of a write to one shard, by measurement. ``index``: of the coordinator's metadata.
+    """A request to check the series keys of a write to one shard, grouped by measurement.
 
-    ``rejected`` has one byte for each key, or is empty. Keys that another owner has rejected take up no room.
+    ``index`` is the coordinator's metadata index. ``rejected`` has one byte for each key, or is empty. Keys that
+    another owner has rejected do not count toward the limits.
     """
 
     shard_id: int
@@ -91,7 +92,7 @@ class SeriesAdmission:
 
     @property
     def is_restricting(self) -> bool:
-        """Whether this node can reject new series now. Any thread may read it."""
+        """True if this node may currently reject new series. Thread-safe."""
         store = self._storage.opened
         is_full = store is not None and not store.index.memory.accepts_new_series
         return is_full or self._node.config.data.series_limit > 0
