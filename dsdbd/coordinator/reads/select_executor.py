@@ -204,7 +204,7 @@ class SelectExecutor:
         places = requested_shards(self._node.metadata.state, request)
         if len(places) != len(request.shards):
             raise ShardUnavailable(
-                "this node's metadata does not hold all of the shards; they may just have been dropped"
+                "some of the requested shards are not in this node's metadata; they may have just been dropped"
             )
         await self._health.wait_until_caught_up(places, refuse_behind=when_behind is WhenBehind.REFUSE)
         plan = None

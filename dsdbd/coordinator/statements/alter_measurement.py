@@ -37,7 +37,7 @@ async def alter_measurement(statement: ast.AlterMeasurement, context: StatementC
     """
     database = context.database_or(None)
     if not statement.new_name:
-        raise RequestError("the new name of the measurement is empty")
+        raise RequestError("the new measurement name must not be empty")
     version = await context.services.deleter.choose_version()
     owner = lookups.database(context.node.metadata.state, database)
     targets = DeleteTargets(context.services.reader, owner, context.cancelled)
@@ -49,7 +49,7 @@ async def alter_measurement(statement: ast.AlterMeasurement, context: StatementC
         if not await _has_points(statement.name, concerned, context):
             raise NotFound(f'measurement not found: "{statement.name}"')
         if await _has_points(statement.new_name, with_new_name, context):
-            raise RequestError(f'measurement "{statement.new_name}" has points already; nothing was renamed')
+            raise RequestError(f'measurement "{statement.new_name}" already has points; nothing was renamed')
         await _copy(statement, concerned, version, context)
     for policy in concerned:
         await _keep_former_fields(statement, policy, context)

@@ -107,7 +107,7 @@ def _drop(statement: ast.Statement, node: LocalNode) -> commands.Command | None:
                 return commands.DropShard(shard_id, undrop.undrop_period_ns(node, now=now))
     freed = undrop.free_command(statement, state)
     if freed is None and isinstance(statement, ast.DropDropped):
-        raise NotFound(f"nothing that was dropped has the id {statement.dropped_id}: see SHOW DROPPED")
+        raise NotFound(f"no dropped object has ID {statement.dropped_id}; see SHOW DROPPED")
     return freed
 
 
@@ -131,8 +131,8 @@ def _level(consistency: str | None, context: StatementContext) -> str | None:
     """Return ``consistency``, or raise RequestError if first-release nodes, which ignore it, may be running."""
     if consistency is not None and context.node.metadata.state.feature_level < 1:
         raise RequestError(
-            "CONSISTENCY of a retention policy is available when every node of the cluster runs this version; "
-            "upgrade the others, then repeat the statement"
+            "CONSISTENCY for a retention policy requires every node in the cluster to run this version; upgrade "
+            "the remaining nodes, then repeat the statement"
         )
     return consistency
 

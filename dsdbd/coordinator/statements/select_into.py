@@ -128,7 +128,9 @@ class SelectInto(msgspec.Struct, frozen=True):
                         await self._store(target, points)
                         written += sum(map(len, points))
                     if self.as_of is not None and written - before < len(block):
-                        raise RequestError(f"{before + len(block) - written} of the points cannot be stored there")
+                        raise RequestError(
+                            f"{before + len(block) - written} of the points cannot be stored in the target measurement"
+                        )
         return written
 
     async def _store(self, target: ast.Measurement, points: list[Points]) -> None:

@@ -67,7 +67,7 @@ async def kill_query(node: LocalNode, queries: RunningQueries, qid: int, host: s
         return
     path = f"/internal/queries/{qid}/kill"
     if own and node.metadata.state.feature_level < 1:
-        raise Forbidden("while the cluster is upgraded only administrators end queries of other nodes")
+        raise Forbidden("only administrators can kill queries on other nodes while the cluster is being upgraded")
     if own:
         path += f"?user={quote(own, safe='')}"
     await node.peers.call(address, "POST", path, timeout_s=_ASK_TIMEOUT_S)
@@ -86,7 +86,7 @@ def find_host(state: MetaState, host: str) -> str:
         return found.pop()
     known = ", ".join(hosts)
     if found:
-        raise RequestError(f'host "{host}" has several nodes; name one with its port: {", ".join(sorted(found))}')
+        raise RequestError(f'host "{host}" runs several nodes; specify one with its port: {", ".join(sorted(found))}')
     raise RequestError(f'no node has the address "{host}"; the nodes are {known}')
 
 
@@ -120,8 +120,8 @@ async def _ask(node: LocalNode, address: str, user: str | None) -> list[Row]:
     except Unavailable as error:
         reason = error.message
     except DSDBError as error:
-        reason = f"{address} refused: {error.message}"
+        reason = f"{address} rejected the request: {error.message}"
     except msgspec.MsgspecError as error:
-        reason = f"the response of {address} cannot be decoded: {error}"
+        reason = f"cannot decode the response from {address}: {error}"
     log.warning("SHOW QUERIES is incomplete: a node did not answer", address=address, reason=reason)
     return [(0, "", "", "0s", f"unknown: {reason}")]

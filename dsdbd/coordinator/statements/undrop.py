@@ -84,7 +84,10 @@ async def undrop(statement: ast.Statement, context: StatementContext) -> list[Se
     log.info("dropped object restored", kind=entry.kind.value, name=lookups.dropped_name(entry), database=back.database)
     notes = []
     if back.lost:
-        notes.append(f"shards {', '.join(map(str, back.lost))} are empty: their only copies were on nodes that left")
+        notes.append(
+            f"shards {', '.join(map(str, back.lost))} are empty: their only replicas were on nodes that have left "
+            "the cluster"
+        )
     if entry.kind in (DroppedKind.SHARD, DroppedKind.GROUPS):
         notes += await _register_fields(entry, back, context)
     if back.beside:
@@ -149,13 +152,13 @@ async def _copy_back(entry: DroppedObject, back: Undropped, context: StatementCo
             )
         except DSDBError as error:
             raise type(error)(
-                f"{lookups.dropped_name(entry)} is back, but not all points written since the drop could be copied "
-                f"into it: {error.message}; to copy them again: {to_text(select)}"
+                f"{lookups.dropped_name(entry)} was restored, but some points written since the drop could not be "
+                f"copied into it: {error.message}; to retry the copy, run: {to_text(select)}"
             ) from error
     refused = sum(points.count for points in refused_points)
-    note = f"{written - refused} points written since the drop were copied into it"
+    note = f"{written - refused} points written since the drop were copied into the restored object"
     if refused:
-        return f"{note}; {refused} were not, and are in {back.beside}: {refused_points[0].reason}"
+        return f"{note}; {refused} could not be copied and remain in {back.beside}: {refused_points[0].reason}"
     await node.metadata.propose(drop)
     return note
 
@@ -180,11 +183,11 @@ def _chosen(statement: ast.Statement, state: MetaState) -> DroppedObject:
     found = _matching_entries(statement, state)
     if not found:
         raise NotFound(
-            f"nothing to bring back for {to_text(statement)}: SHOW DROPPED lists what was dropped and is kept"
+            f"nothing to restore for {to_text(statement)}: SHOW DROPPED lists the objects that can be restored"
         )
     if len(found) > 1:
         ids = ", ".join(f"UNDROP {entry.id} (dropped {show_tables.time_text(entry.dropped_ns)})" for entry in found)
-        raise RequestError(f"several dropped things have that name, choose one by its id: {ids}")
+        raise RequestError(f"several dropped objects have that name; choose one by its ID: {ids}")
     return found[0]
 
 

@@ -61,12 +61,12 @@ async def command_of(statement: ast.Statement, context: StatementContext) -> com
         case ast.RevokeAdmin(user):
             return commands.SetAdminPrivilege(user, admin=False)
         case _:
-            raise RequestError(f"{type(statement).__name__} is not a change of the metadata")
+            raise RequestError(f"{type(statement).__name__} is not a metadata change")
 
 
 def _refuse_empty(password: str) -> None:
     if not password.strip():
-        raise RequestError("the password is empty: a variable in a script may be; choose a password")
+        raise RequestError("the password is empty; choose a password, or check for an unset variable in your script")
 
 
 def is_administrator(state: MetaState, name: str) -> bool:

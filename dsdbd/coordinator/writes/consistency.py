@@ -137,8 +137,8 @@ class AckCount(msgspec.Struct):
         why = "; ".join(dict.fromkeys(reason.message for reason in self.reasons))
         if self.verdict() is not Verdict.REFUSED:
             return OutcomeUnknown(
-                f"write not confirmed: {self.confirmed} of {self.required} owners of shard {shard_id} have the points, "
-                f"writing them again is harmless: {why}"
+                f"write not confirmed: {self.confirmed} of {self.required} required owners of shard {shard_id} "
+                f"have the points; it is safe to retry: {why}"
             )
         first = type(self.reasons[0])
         same = all(type(reason) is first for reason in self.reasons)
@@ -151,14 +151,14 @@ class AckCount(msgspec.Struct):
 _FINAL_WORDS = {
     "partial write": "incomplete write",
     "points beyond retention policy": "points older than the retention policy",
-    "field type conflict": "field of another type",
+    "field type conflict": "mismatched field type",
     "unable to parse": "cannot parse",
     "database not found": "no such database",
     "retention policy not found": "no such retention policy",
-    "hinted handoff queue not empty": "hints wait to be delivered",
+    "hinted handoff queue not empty": "hints are waiting to be delivered",
     "authorization failed": "not authorized",
-    "username required": "a user is needed",
-    "user is required to write to database": "writing to the database needs a user",
+    "username required": "a user must be specified",
+    "user is required to write to database": "writing to the database requires a user",
     "user is not authorized to write to database": "the user may not write to the database",
 }
 """Maps phrases that stop clients from retrying a write to equivalent phrases that do not.
@@ -179,8 +179,8 @@ def client_error(error: BaseException) -> DSDBError:
     if isinstance(error, MembershipRefused):
         error = Unavailable(error.message)
     if not isinstance(error, DSDBError) or error.http_status == DSDBError.http_status:
-        reason = error.message if isinstance(error, DSDBError) else "internal error; the daemon's log has the details"
-        error = OutcomeUnknown(f"{reason}; the points may be stored, writing them again is harmless")
+        reason = error.message if isinstance(error, DSDBError) else "internal error; see the daemon log for details"
+        error = OutcomeUnknown(f"{reason}; the points may have been stored, and it is safe to retry")
     if error.http_status < DSDBError.http_status:
         return error
     text = _ANY_FINAL_WORDS.sub(lambda found: _FINAL_WORDS[found[0]], error.message)
@@ -190,8 +190,8 @@ def client_error(error: BaseException) -> DSDBError:
 def timeout_message(shard_id: int, timeout_s: float, confirmed: int = 0, required: int = 1) -> str:
     """Return the error message for a write that too few owners acknowledged before the timeout."""
     return (
-        f"timeout: {confirmed} of {required} owners of shard {shard_id} confirmed within {timeout_s:g}s; the points "
-        "may be stored, writing them again is harmless"
+        f"timeout: {confirmed} of {required} required owners of shard {shard_id} confirmed within {timeout_s:g}s; "
+        "the points may have been stored, and it is safe to retry"
     )
 
 
@@ -202,6 +202,5 @@ def combined_error(failures: Sequence[DSDBError], shards: int) -> DSDBError:
     if shards == 1 or stored_nothing:
         return first
     return OutcomeUnknown(
-        f"write not confirmed: {len(failures)} of {shards} shards failed, writing the points again is harmless: "
-        f"{first.message}"
+        f"write not confirmed: {len(failures)} of {shards} shards failed; it is safe to retry: {first.message}"
     )

@@ -106,7 +106,7 @@ class Deleter:
         await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
         split = [split_by_time(statement.condition, time_ns) for time_ns in (now_ns, now_ns + 1)]
         if split[0] != split[1] and (reason := clock_problem(self._node, self._detector, self._clock)):
-            raise Unavailable(f"nothing is deleted by now(): {reason}. Write the time itself instead")
+            raise Unavailable(f"cannot delete relative to now(): {reason}. Use an absolute timestamp instead")
         state = self._node.metadata.state
         owner = lookups.database(state, database)
         only = None if policy is None else lookups.policy(state, database, policy).name
@@ -302,7 +302,7 @@ class Deleter:
                 break
         for owner in found.targets:
             if found.requests[owner].shards and stale is None:
-                found.failures.setdefault(owner, Unavailable("shards move faster than it can be told"))
+                found.failures.setdefault(owner, Unavailable("shards moved again before the delete could be delivered"))
         below_majority = found.below_majority(self._detector.down())
         without_hint = await self._write_hints(found)
         raise_failures(
@@ -314,7 +314,8 @@ class Deleter:
         )
         if stale is not None:
             raise OutcomeUnknown(
-                f"deleted, but an owner that came meanwhile may not know of it: {stale.message}; repeat the statement"
+                f"the points were deleted, but a newly added owner may have missed the delete: {stale.message}; "
+                "repeat the statement"
             )
 
     async def _send(self, found: DeletionRound) -> None:
@@ -389,8 +390,8 @@ def add_tombstones(
         size_bytes = len(encode_tombstones([tombstone]))
         if size_bytes > MAX_TOMBSTONE_BYTES:
             raise RequestError(
-                f"the condition takes {size_bytes} bytes, a deletion may have {MAX_TOMBSTONE_BYTES}; divide it into "
-                "several statements, or use a regular expression"
+                f"the delete condition is {size_bytes} bytes, which exceeds the limit of {MAX_TOMBSTONE_BYTES}; "
+                "split it into several statements, or use a regular expression"
             )
         for group in lookups.groups_overlapping(policy, deletion.min_ns, deletion.max_ns):
             for shard in group.shards:
@@ -491,16 +492,16 @@ def raise_failures(
         raise Unavailable(f"nothing was deleted: {reasons}")
     if undeleted:
         raise OutcomeUnknown(
-            f"deleted in {len(owners) - len(undeleted)} of {len(owners)} shards, no owner of the others has confirmed: "
-            f"{reasons}; repeat the statement when they are there"
+            f"the points were deleted in {len(owners) - len(undeleted)} of {len(owners)} shards, but no owner of "
+            f"the remaining shards confirmed: {reasons}; repeat the statement when those owners are available"
         )
     if not without_hint:
         shards = ", ".join(map(str, sorted({shard for those in (below_majority or {}).values() for shard in those})))
         raise OutcomeUnknown(
-            f"deleted, but fewer than a majority of the owners of shard {shards} have confirmed: {reasons}; it is kept "
-            "for the others by this node alone; repeating the statement is harmless"
+            f"the points were deleted, but fewer than a majority of the owners of shard {shards} confirmed: "
+            f"{reasons}; only this node has hints for the remaining owners; it is safe to repeat the statement"
         )
     raise OutcomeUnknown(
-        f"deleted, but not at every owner, and not kept for all that are away: {reasons}; queries may still show the "
-        "points until repair has reached those; repeating the statement is harmless"
+        f"the points were not deleted on every owner, and hints could not be stored for some owners: {reasons}; "
+        "queries may return the points until those owners are repaired; it is safe to repeat the statement"
     )

@@ -350,8 +350,9 @@ class PointsWriter:
             wanted = lookups.missing_groups(policy, times)
             if len(wanted) > most:
                 raise RequestError(
-                    f"partial write: nothing is stored, the points fall into more than {most} new shard groups; "
-                    "sort them by time and send them in several requests, or use a policy with longer shard groups"
+                    f"partial write: nothing was stored because the points require more than {most} new shard "
+                    "groups; sort the points by time and send them in several requests, or use a retention "
+                    "policy with a longer shard duration"
                 )
             if not self._node.metadata.state.data_nodes:
                 raise Unavailable("no data node has joined the cluster yet; start one")
@@ -398,7 +399,7 @@ class PointsWriter:
         version = (await asyncio.to_thread(decode_batch, encoded)).version
         self.clock.observe(version)
         if not self._handoff.is_open:
-            raise Unavailable("this node keeps no hints")
+            raise Unavailable("this node does not store hints")
         await self._handoff.add_hint(hint, key, encoded)
         await self.clock.keep(version)
 
@@ -454,7 +455,9 @@ class PointsWriter:
                 key, batch = key_of(place), decode_batch(one.encoded)
                 if one.check_version and batch.version < floor:
                     behind_s, seen = (self.clock.last - batch.version) / 1e9, self.clock.last
-                    raise VersionBehind(f"data node {node.data_id} has seen versions newer by {behind_s:.1f}s", seen)
+                    raise VersionBehind(
+                        f"data node {node.data_id} has seen versions that are {behind_s:.1f}s newer", seen
+                    )
                 store.number_series(key, batch.points)
                 decoded.append(LocalBatch(key, batch, one.encoded))
             except DSDBError as error:

@@ -78,7 +78,7 @@ class RemoteWriter:
         self._handoff = handoff
         self._queues: dict[int, _OwnerQueue] = {}
         self._tasks: set[asyncio.Task[None] | None] = set()
-        self._bytes = ByteBudget(limits.MAX_REPLICATION_BYTES_HELD, "points on their way to other owners")
+        self._bytes = ByteBudget(limits.MAX_REPLICATION_BYTES_HELD, "points in flight to other owners")
         self._bytes.fit_into(node.memory, Share.REQUESTS)
 
     def store(self, owner: int, batches: Sequence[ShardBatch], done: Callable[[Results], None]) -> None:

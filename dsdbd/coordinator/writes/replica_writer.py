@@ -298,7 +298,11 @@ class ReplicaWriter:
         except Exception as error:
             write.missed_by.append(owner)
             log.exception("internal error while storing at an owner", owner=owner, shard=write.key.shard_id)
-            count.note_unknown(OutcomeUnknown(f"owner {owner} failed: {type(error).__name__}; its log has the details"))
+            count.note_unknown(
+                OutcomeUnknown(
+                    f"the write to owner {owner} failed: {type(error).__name__}; see the daemon log for details"
+                )
+            )
         self._owner_answered(owner, write)
 
     async def _store_at_owner(self, owner: int, write: ReplicatedBatch, first: Results) -> int:
