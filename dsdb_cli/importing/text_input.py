@@ -1,4 +1,4 @@
-"""Opens a text file as people save it: gzip or not, UTF-8 or UTF-16, with or without byte-order marks."""
+"""Reads text files as UTF-8, handling gzip compression, UTF-16 and byte-order marks."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _BEGUN_MARK = re.compile(rb"\n(\xef\xbb?)\Z")
 
 
 class TextInput:
-    """The bytes of a text file in UTF-8, without byte-order marks. Bytes that are no UTF-8 are given as they are."""
+    """Reads a text file as UTF-8 bytes without byte-order marks. Invalid UTF-8 is passed through unchanged."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -39,11 +39,11 @@ class TextInput:
 
     @property
     def share_read(self) -> float:
-        """The part of the file that is read, from 0 to 1."""
+        """The fraction of the file that has been read, from 0 to 1."""
         return min(1.0, self._file.tell() / self._size_bytes) if self._size_bytes else 1.0
 
     def read(self) -> bytes:
-        """The next piece, of about a megabyte; empty at the end. Raises SourceError where the file is damaged."""
+        """Return the next chunk of about 1 MB, or b"" at the end. Raise SourceError if the file is corrupt."""
         if self._ahead:
             piece, self._ahead = self._ahead, b""
             return piece
@@ -55,14 +55,14 @@ class TextInput:
             raise SourceError(f"{self._path}:{error.line}: {error.cause}.") from error
 
     def skip(self, size_bytes: int) -> None:
-        """Go on behind that many bytes of the text."""
+        """Skip ``size_bytes`` bytes of the decoded text."""
         while size_bytes > 0 and (piece := self.read()):
             self._ahead = piece[size_bytes:]
             size_bytes -= len(piece)
 
 
 def _without_marks(pieces: Iterator[bytes]) -> Iterator[bytes]:
-    """The pieces without byte-order marks at the beginning of lines, as joined files have them."""
+    """Yield the chunks without byte-order marks at the start of lines, which occur in concatenated files."""
     held, begins_line = b"", False
     for piece in pieces:
         text = held + piece

@@ -25,7 +25,10 @@ _ABSENT = ("database not found", "retention policy not found")
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The values of a measurement in the source and in the cluster. The cluster's types are all that it lists."""
+    """The totals of a measurement in the source and in the cluster.
+
+    For the cluster, ``types`` contains every field type that SHOW FIELD KEYS lists.
+    """
 
     source: Total
     cluster: Counted
@@ -42,7 +45,7 @@ class Comparison:
 
     @property
     def has_other_values(self) -> bool:
-        """Whether the counts are equal but the sums are not."""
+        """True if the source and the cluster have equal counts but different sums."""
         sums = (self.source.sum, self.cluster.sum)
         if self.missing or self.additional or not all(map(math.isfinite, sums)):
             return False
@@ -51,7 +54,7 @@ class Comparison:
 
     @property
     def is_incomplete(self) -> bool:
-        """Whether anything that the source has was not found in the cluster."""
+        """True if any of the source's data is missing from the cluster or could not be verified."""
         has_types = self.source.types <= self.cluster.types
         return bool(self.source.error or self.cluster.error or self.missing or self.has_other_values or not has_types)
 
@@ -73,7 +76,7 @@ class Comparison:
 
 
 def compare(client: Client, totals: Iterable[Total]) -> tuple[list[str], int]:
-    """Return a table of both sides followed by the differences, and the number of measurements that differ."""
+    """Return the lines of a source-to-cluster comparison table, and the number of measurements that differ."""
     rows = [("MEASUREMENT", "VALUES", "HERE", "SUM", "HERE", "")]
     details = []
     for one in _compare(client, list(totals), RETRY_WAITS_S):
@@ -144,7 +147,7 @@ def _count_policy(cluster: Server, target: tuple[str, str], totals: Sequence[Tot
 
 
 def _by_field(counts: Counter[str], noun: str) -> str:
-    """Return a text such as ``3 values (2 of "a", 1 of "b")``."""
+    """Format per-field counts for a message, such as ``3 values (2 of "a", 1 of "b")``."""
     named = [f'{count:,} of "{name}"' for name, count in counts.most_common(_MAX_NAMED_FIELDS)]
     more = ", …" if len(counts) > len(named) else ""
     return f"{counts.total():,} {noun}{'' if counts.total() == 1 else 's'} ({', '.join(named)}{more})"

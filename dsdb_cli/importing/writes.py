@@ -1,4 +1,4 @@
-"""Writes a batch of points, and finds the lines that a server refuses: the others are stored."""
+"""Writes a batch of points and identifies the lines that the server rejects. All other lines are stored."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from dsdb_cli.server.client import Client
 from dsdb_cli.server.retry import retry
 
 MAX_NAMED = 20
-"""Refused lines of a batch that are looked for one by one; the others are counted as the server counts them."""
+"""The maximum number of rejected lines per batch that are located. For the rest, the server's count is used."""
 _DROPPED = re.compile(r"dropped=(\d+)\s*\Z")
 _MORE = re.compile(r"^(\d+) more lines like these", re.MULTILINE)
 _TOO_LARGE = 413
@@ -22,7 +22,7 @@ _TOO_LARGE = 413
 
 @dataclass(frozen=True, slots=True)
 class RefusedLine:
-    """A line of a body that is not stored: its number in the body, from 0, its location, its text and the cause."""
+    """A line that the server rejected. ``number`` is its zero-based line number in the request body."""
 
     number: int
     place: str
@@ -32,7 +32,7 @@ class RefusedLine:
 
 @dataclass(slots=True)
 class Written:
-    """What became of a batch: points stored and refused, and the first refused lines."""
+    """The result of writing a batch: the numbers of stored and rejected points, and the first rejected lines."""
 
     stored: int = 0
     refused: int = 0
@@ -40,7 +40,7 @@ class Written:
 
 
 class BatchWriter:
-    """Writes batches to one server."""
+    """Writes batches to one server, retrying transient failures and bisecting batches that contain rejected lines."""
 
     def __init__(
         self, client: Client, consistency: str, on_retry: Callable[[ShellError], object] = lambda _: None
@@ -50,9 +50,10 @@ class BatchWriter:
         self._consistency = consistency
 
     def write(self, points: Points) -> Written:
-        """Write a batch, again while the server is overloaded or away: each point has its time, so it is harmless.
+        """Write a batch, retrying while the server is overloaded or unreachable.
 
-        Raises RequestRefused where the server refuses more than lines, such as the database or the user.
+        Retries are safe because every point has a timestamp. Raises RequestRefused if the server rejects the request as
+        a whole, for example because of the database or the user.
         """
         try:
             self._send(points, points.body)
@@ -73,7 +74,7 @@ class BatchWriter:
     def _find(
         self, points: Points, lines: list[tuple[int, int, Line]], refusal: RequestRefused, written: Written
     ) -> None:
-        """Halve refused lines until the bad ones are alone."""
+        """Bisect and resend a rejected set of lines until each invalid line is isolated."""
         if len(lines) == 1:
             number, index, line = lines[0]
             written.refused += 1
@@ -108,7 +109,7 @@ class BatchWriter:
 
 
 def error_text(refusal: RequestRefused) -> str:
-    """The sentence of the server's answer."""
+    """Return the error message from the server's response."""
     try:
         return str(json.loads(refusal.message)["error"])
     except (ValueError, KeyError, TypeError):
@@ -116,7 +117,7 @@ def error_text(refusal: RequestRefused) -> str:
 
 
 def explained(refusal: RequestRefused, points: Points) -> RequestRefused:
-    """Return an error that names the target of a rejected write and the remedy."""
+    """Return an error that includes the target database of a rejected write and a suggested remedy."""
     text = error_text(refusal).rstrip(".")
     if refusal.status == 401:
         remedy = "Log in with -username and -password."
@@ -132,7 +133,7 @@ def explained(refusal: RequestRefused, points: Points) -> RequestRefused:
 
 
 def cause_of(refusal: RequestRefused) -> str:
-    """Why a single line is refused, without the line and what else a server puts around the cause."""
+    """Return the reason why a single line was rejected, without the line text and the server's prefix and suffix."""
     text = _DROPPED.sub("", error_text(refusal).removeprefix("partial write: ")).strip()
     return text.rpartition("': ")[2] if text.startswith("unable to parse '") else text
 

@@ -46,11 +46,10 @@ class NodeFiles(msgspec.Struct, frozen=True):
     Attributes:
         data: The data directory. It need not exist if only a shard or only the WAL is left.
         selected: The part of the data directory to read.
-        depth: How far below ``selected`` the shards are.
+        depth: The number of directory levels between ``selected`` and the shards.
         wal: The WAL directory, if there is one.
         metadata: The node's copy of the metadata, if there is one.
-        cluster_id: The cluster that wrote the files; empty if that is unknown.
-
+        cluster_id: The ID of the cluster that wrote the files, or an empty string if it is unknown.
     """
 
     data: Path
@@ -99,7 +98,7 @@ def _data_of(wal: Path, findings: Findings) -> Path:
 
 def _node_files(path: Path, depth: int, wal_flag: str, meta_flag: str, findings: Findings) -> NodeFiles:
     data = _data_directory(path, depth)
-    # The daemon flushes the WAL before it sets shards aside, and never uses them again.
+    # The daemon flushes the WAL before it quarantines shards, and never uses those shards again.
     owner = next((one.parent for one in data.parents if one.name == SET_ASIDE), None)
     is_set_aside = owner is not None or bool(_SET_ASIDE_NAME.fullmatch(data.parent.name) and not _read_mark(data))
     mark = _read_mark(owner or data)
@@ -202,7 +201,7 @@ def _is_metadata_locked(directory: Path) -> bool:
 
 
 def _note_other_points(data: Path, findings: Findings) -> None:
-    """Mention the points near a data directory that are not part of the import."""
+    """Print a note about quarantined shards and hints of the node, which are not part of the import."""
     if subdirectories(data / SET_ASIDE):
         findings.note(f"Set-aside shards are not included. To import them, run: {import_command(data / SET_ASIDE)}")
     queues = subdirectories(data.parent / "hh") if data.name == "data" else []

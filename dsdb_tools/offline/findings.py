@@ -1,4 +1,4 @@
-"""Messages of an import, and the count of problems that determines its exit status."""
+"""Prints the messages of an offline import, and counts the problems that determine its exit status."""
 
 from __future__ import annotations
 

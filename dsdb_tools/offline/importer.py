@@ -54,7 +54,7 @@ class _Status(msgspec.Struct):
 
 
 class Importer:
-    """One import into a cluster. ``counts`` has the number of rows that were added, present and deleted."""
+    """Imports offline shards into a cluster. ``counts`` tracks the rows that were added, already present or deleted."""
 
     def __init__(self, client: BackupClient, options: ImportOptions, findings: Findings) -> None:
         self._client = client
@@ -92,13 +92,13 @@ class Importer:
                 self._import(shard, database.name, policies[shard.policy], newest[shard.node.data])
 
     def _is_own(self, shard: SourceShard) -> bool:
-        """Return whether a shard goes back to the cluster and the database that it came from."""
+        """Return True if a shard is being imported into the same cluster and database that it came from."""
         return shard.node.cluster_id == self._before.cluster_id and not self._options.node.new_database
 
     def _live_shard(self, shard: SourceShard) -> ShardEntry | None:
-        """Return the cluster's shard of which a shard may be a replica.
+        """Return the cluster's shard that an offline shard may be a replica of, or None.
 
-        The ID alone is not enough: metadata that was restored from an older copy assigns shard IDs a second time.
+        Matching the ID is not enough, because metadata that was restored from an older copy reuses shard IDs.
         """
         key = shard.reader.key
         live = self._live.get(key.shard_id)
@@ -163,7 +163,7 @@ class Importer:
         """
         if self._live_shard(shard) is None or self._options.node.force or self._options.node.new_database:
             return False
-        # Directories of the first release do not name their cluster.
+        # Directories written by the first release do not record their cluster ID.
         is_same = shard.node.cluster_id in ("", self._before.cluster_id)
         return is_same and self._before.taken_ns - newest_version > limits.LATE_BATCH_NS
 
@@ -211,7 +211,7 @@ class Importer:
 
 
 def _split(points: Points, max_rows: int, max_span_ns: int) -> Iterator[Points]:
-    """Split rows by their number and, unless ``max_span_ns`` is 0, by their timestamps."""
+    """Split points into parts of at most ``max_rows`` rows and, unless it is 0, a span of ``max_span_ns``."""
     parts = [points]
     if max_span_ns:
         spans = points.time_ns // max_span_ns
@@ -242,7 +242,7 @@ def _alternatives(shard: SourceShard) -> str:
 
 
 def describe_counts(counts: Counter[str]) -> str:
-    """Return the outcome for a number of rows as a phrase."""
+    """Format the numbers of added, already present and deleted rows for a message."""
     parts = [f"{counts['added']:,} rows added"]
     if counts["present"]:
         parts.append(f"{counts['present']:,} already in the cluster with the same or newer values")

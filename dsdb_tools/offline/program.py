@@ -1,4 +1,4 @@
-"""Entry point of `dsdb import` for the directories of a node. The shell runs it as `dsdbd import`."""
+"""The entry point of `dsdb import` for the directories of a node. The CLI runs it as `dsdbd import`."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ if TYPE_CHECKING:
 
 
 def main(words: Sequence[str]) -> int:
-    """Run the arguments after ``import``. SIGTERM removes the temporary files, as Ctrl-C does."""
+    """Run the import with the given arguments. SIGTERM is handled like Ctrl-C, so temporary files are removed."""
     hide_passwords()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     return run(words, os.environ)
 
 
 def run(words: Sequence[str], environ: Mapping[str, str]) -> int:
-    """Return the exit status: 0, 1 if anything was not read or not stored, 2 for an invalid command line."""
+    """Run the import and return the exit status: 0 on success, 1 if any data was lost, 2 for invalid arguments."""
     return run_program("import", lambda: _run(parse_import(words, environ)))
 
 

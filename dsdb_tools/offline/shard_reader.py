@@ -38,7 +38,7 @@ _SETTINGS = StoreSettings(head_max_bytes=32 << 20, read_cache_bytes=32 << 20)
 
 
 class CorruptSegments(CorruptData):
-    """Segments of a shard are corrupt. They have been reported, and the next read of the shard skips them."""
+    """A shard has corrupt segments. They have been reported, and the next read of the shard skips them."""
 
 
 @dataclass
@@ -106,7 +106,7 @@ class ShardReader:
                 yield points
 
     def _link_segments(self, root: Path) -> dict[Path, Path]:
-        """Link the readable segments into ``root``, and return the segment of each link."""
+        """Create symlinks to the readable segments in ``root``, and return a mapping from each link to its segment."""
         links: dict[Path, Path] = {}
         for directory in self._list(self.directory):
             if directory.name == CORRUPT_DIR:
@@ -157,7 +157,7 @@ class ShardReader:
         raise CorruptSegments(f"{self.directory} has corrupt segments")
 
     def _replay(self, shard: Shard) -> None:
-        """Apply the WAL records as a starting daemon does. Rows that outgrow the memory limit are flushed."""
+        """Replay the shard's WAL records as the daemon does at startup, flushing when the memory limit is exceeded."""
         checkpoint = load_checkpoint(self.directory, self.wal.log_id)
         if checkpoint is not None and checkpoint[0] > self.wal.last_file:
             self.findings.problem(f"the newest files of the WAL in {self.wal.directory} are missing")

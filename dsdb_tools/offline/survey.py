@@ -58,7 +58,7 @@ class SourceShard:
 
     @property
     def label(self) -> str:
-        """The shard's name in messages."""
+        """The description of the shard that is used in messages."""
         return f"shard {self.reader.key.shard_id} of {self.database}.{self.policy} ({self.reader.directory})"
 
 

@@ -1,4 +1,7 @@
-"""Decides which databases, retention policies and field keys the rows of an import get in the cluster. Pure."""
+"""Determines the databases, retention policies and field keys that imported rows get in the cluster.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 

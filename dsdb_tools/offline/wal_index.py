@@ -24,12 +24,11 @@ if TYPE_CHECKING:
 
 
 class WalIndex:
-    """The positions of the intact records of a WAL; it keeps 16 bytes for each record in memory.
+    """An index of the intact records in a WAL. It uses 16 bytes of memory per record.
 
     Attributes:
-        log_id: The ID to which the checkpoints of the shards refer.
-        last_file: The number of the newest file.
-
+        log_id: The ID of the WAL, which the shard checkpoints refer to.
+        last_file: The number of the newest WAL file.
     """
 
     def __init__(self, directory: Path | None, findings: Findings) -> None:
@@ -76,11 +75,11 @@ class WalIndex:
                 findings.problem(f"{path} is truncated; its last {size} bytes were not read")
 
     def keys(self) -> list[ShardKey]:
-        """Return the shards that have records."""
+        """Return the keys of the shards that have records in the WAL."""
         return list(self._offsets)
 
     def records(self, key: ShardKey, start: Position = (0, 0)) -> Iterator[tuple[Position, Record]]:
-        """Yield the records of a shard from a position on, oldest first. Raises OSError, CorruptData."""
+        """Yield the WAL records of a shard from position ``start``, oldest first. Raises OSError, CorruptData."""
         for number, offsets in self._offsets.get(key, {}).items():
             with self._files[number].open("rb") as file:
                 for offset, end in zip(offsets[::2], offsets[1::2], strict=True):

@@ -32,7 +32,10 @@ class Span(NamedTuple):
         return self.start_ns >= self.end_ns
 
     def parts(self, values: float) -> list[Span]:
-        """Equal parts, as many as requests are good for that number of values."""
+        """Split the time range into equal parts of about ``VALUES_PER_REQUEST`` values each.
+
+        ``values`` is the estimated number of values in the whole range.
+        """
         size_ns = -(-(self.end_ns - self.start_ns) // max(1, round(values / VALUES_PER_REQUEST)))
         starts = range(self.start_ns, self.end_ns, size_ns)
         return [Span(start_ns, min(start_ns + size_ns, self.end_ns)) for start_ns in starts]

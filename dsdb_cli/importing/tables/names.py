@@ -1,4 +1,4 @@
-"""Matches the column names on the command line with the columns of a table. Pure."""
+"""Matches the column names on the command line with the columns of a table. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def unused_name(name: str, taken: Iterable[str]) -> str:
 
 
 def usable_key(name: str, names: Iterable[str]) -> str:
-    """Return the tag key or field key for one of the columns ``names``."""
+    """Return a valid tag key or field key for the column ``name``, avoiding the other column ``names``."""
     # The database reserves the name "time", and line protocol cannot end a name with a backslash.
     if name not in ("time", "") and not name.endswith("\\"):
         return name
@@ -59,7 +59,7 @@ def wanted_type(types: Mapping[str, str], name: str) -> str:
 
 
 def flag_value(names: Iterable[str]) -> str:
-    """Return a list of columns as it is typed in a shell."""
+    """Return column names as a comma-separated, shell-quoted flag value."""
     return shlex.quote(",".join(names))
 
 

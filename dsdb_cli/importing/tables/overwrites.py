@@ -43,7 +43,7 @@ _Groups = list[list[_Row]]
 
 
 class Overwrites:
-    """The duplicate keys of one table. Rows with the same key conflict only if a field has different values in them."""
+    """Detects rows of a table that have the same series and timestamp but different values for a field."""
 
     def __init__(self, keys: KeyFile) -> None:
         # A fixed-size filter: it selects every row with a duplicate key, and a few other rows.
@@ -61,7 +61,7 @@ class Overwrites:
             raise SourceError(_message(table, [group for group in _sample(rows(), cells) if _conflict(group)]))
 
     def _conflicting_cells(self, table: Iterable[Rows]) -> Keys:
-        """Return the sorted keys of some cells that have several values. A cell is one field of one point."""
+        """Return a sorted sample of the keys of cells with conflicting values. A cell is one field of one point."""
         sample = np.empty(0, np.uint64)
         with KeyFile(with_values=True) as cells:
             for rows in table:
@@ -163,7 +163,7 @@ def _is_near_clock_change(group: Sequence[_Row]) -> bool:
 
 
 def _separating_tags(table: Table, groups: _Groups) -> list[str]:
-    """Return few columns that, as tags, leave no conflict in the groups; an empty list if there are none."""
+    """Return a small set of columns that would resolve all conflicts as tags, or an empty list if none exists."""
     rows = [row for group in groups for row in group]
     values: dict[str, set[Hashable]] = defaultdict(set)
     for row in rows:
@@ -188,7 +188,7 @@ def _separating_tags(table: Table, groups: _Groups) -> list[str]:
 
 
 def _choose(groups: _Groups, candidates: Sequence[str]) -> list[str]:
-    """Add the candidate that separates the most rows until no conflict remains, and then remove redundant ones."""
+    """Choose tags greedily until no conflict remains, and then remove the redundant ones."""
     if _split(groups, candidates):
         return []
     chosen: list[str] = []

@@ -1,4 +1,4 @@
-"""The rows that all table readers produce."""
+"""The row representation and the interface that all table readers share."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class Rows:
         )
 
     def have_values(self) -> Bools:
-        """Return which rows have at least one field."""
+        """Return a mask of the rows that have at least one field value."""
         found = np.zeros(len(self), np.bool_)
         for values in self.fields.values():
             found |= np.asarray(pc.is_valid(values)) if values.null_count else True
@@ -72,18 +72,18 @@ class Rows:
         return Points(self.measurement, points.series, points.series_index, points.time_ns, points.fields)
 
     def keys(self) -> Keys:
-        """Return the key of each row's series and time."""
+        """Return a hash of each row's series and timestamp."""
         points = points_of(self.measurement, self.tags, self.times, {})
         return point_keys((), points.series, points.series_index, self.times)
 
     def series(self) -> Keys:
-        """Return the key of each row's series."""
+        """Return a hash of each row's series."""
         points = points_of(self.measurement, self.tags, self.times, {})
         return hashes(points.series)[points.series_index]
 
 
 class Table(Protocol):
-    """A table whose columns are known."""
+    """The interface of a CSV or Parquet table whose column roles and types have been determined."""
 
     zone: str
     """The time zone of local times, or an empty string for UTC."""
@@ -91,7 +91,7 @@ class Table(Protocol):
     """The columns that are tags, as -tags would list them."""
 
     def notes(self) -> Iterator[str]:
-        """Describe the layout, the columns and every guess."""
+        """Yield messages that describe the layout, the columns and everything that was inferred."""
         ...
 
     def can_be_tag(self, field: str) -> bool:
@@ -104,7 +104,10 @@ class Table(Protocol):
 
 
 def rejected_rows(prefix: str, numbers: Int64s, cause: str, cells: Any = None) -> Iterator[Mistake]:
-    """Reject rows for one cause. The first rows are listed with their ``cells``, and the remaining rows are counted."""
+    """Yield errors for rows that are rejected for the same cause.
+
+    The first rows are listed individually with their ``cells``, and the remaining rows are only counted.
+    """
     for index, number in enumerate(numbers[:MAX_NAMED].tolist()):
         yield Mistake(f"{prefix}{number}", cause, 1, "" if cells is None else str(cells[index].as_py() or ""))
     if len(numbers) > MAX_NAMED:

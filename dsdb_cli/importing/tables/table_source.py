@@ -34,7 +34,7 @@ _BATCHES_AHEAD = 2
 
 
 class TableSource:
-    """The source for any table. A position is the number of batches of rows that have been read."""
+    """The import source for any table. Its resume position is the number of row batches that have been read."""
 
     def __init__(self, path: Path, options: SourceOptions, open_table: Callable[[], Table]) -> None:
         self._path = path
@@ -46,7 +46,7 @@ class TableSource:
         self._has_duplicates = False
 
     def read(self, after: str = "") -> Iterator[Item]:
-        """Yield the description of the table, and then its points. Raises SourceError before the first point."""
+        """Yield a description of the table and then its points. Any SourceError is raised before the first point."""
         if not self._options.database:
             raise NoDatabase(self._path)
         if self._checked is None:
@@ -69,7 +69,7 @@ class TableSource:
                 yield from future.result()
 
     def _conversions(self, table: Table, local_times: LocalTimes, done: int) -> Iterator[Iterable[Item]]:
-        """Yield the items of each batch after the first ``done`` batches. They are computed when they are iterated."""
+        """Yield a lazy iterable of items for each batch, skipping the first ``done`` batches."""
         number, has_values = 0, done > 0
         for item in table.rows(with_fields=True):
             if number >= done and isinstance(item, Rows):

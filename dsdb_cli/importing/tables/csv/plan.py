@@ -1,4 +1,4 @@
-"""Assigns a role to each column of a CSV header: time, tag or field. Pure."""
+"""Assigns a role to each column of a CSV header: time, tag or field. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -78,14 +78,14 @@ class HeaderPlan:
         return finder.given(found.positions, has_format=True) if table.time_format else found
 
     def tag_values(self, columns: Sequence[Any]) -> dict[str, Any]:
-        """Return the tags of some rows."""
+        """Return the tag values of a block of rows, as one array per tag key."""
         tags = {key: unescape(columns[position]) for key, position in self.tags.items()}
         if len(self._missing):
             tags = {key: pc.if_else(pc.is_in(cells, self._missing), NO_STRING, cells) for key, cells in tags.items()}
         return tags if self._packed_tags is None else tags | unpacked_tags(unescape(columns[self._packed_tags]))
 
     def measurements(self, columns: Sequence[Any]) -> Iterator[tuple[str, Any]]:
-        """Yield each measurement in some rows, with the indices of its rows, or with None if it has all rows."""
+        """Yield each measurement in a block with the indices of its rows, or with None if it covers all rows."""
         if not self.is_influx or self._has_given_measurement:
             yield self._measurement, None
             return
@@ -94,7 +94,11 @@ class HeaderPlan:
 
 
 def _unique_names(names: Sequence[str], subheaders: Sequence[Sequence[str]]) -> list[str]:
-    """Name the columns that have no name, and distinguish equal names by the rows below the header or by a number."""
+    """Return a unique name for each column.
+
+    Unnamed columns get a generated name. Duplicate names are distinguished by the rows below the header, or by a
+    number.
+    """
     unique: list[str] = []
     for position, name in enumerate(names):
         if name and names.count(name) > 1:

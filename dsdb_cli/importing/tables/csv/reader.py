@@ -61,7 +61,7 @@ class Block:
 
 
 class CsvReader:
-    """A CSV file whose layout is known. It can be read several times."""
+    """Reads a CSV file after detecting its encoding and layout. The file can be read several times."""
 
     def __init__(self, path: Path, options: TableOptions) -> None:
         self.path = path
@@ -97,14 +97,14 @@ class CsvReader:
         return head
 
     def blocks(self, *, use_arrow: bool = True) -> Iterator[Block]:
-        """Yield all rows that have a cell. Raises SourceError if the file cannot be parsed."""
+        """Yield all non-empty rows in blocks. Raise SourceError if the file cannot be parsed."""
         csv.field_size_limit(_MAX_CELL_CHARS)
         return _Scan(self).blocks(
             use_arrow=use_arrow and self.layout.delimiter != " " and self.layout.delimiter.isascii()
         )
 
     def chunks(self) -> Iterator[tuple[bytes, float]]:
-        """Yield whole lines in UTF-8, and the part of the file that has been read."""
+        """Yield chunks of complete lines in UTF-8, each with the fraction of the file that has been read."""
         for chunk, share in self._raw_chunks():
             yield _WRAPPED_ROW.sub(lambda row: row[1].replace(b'""', b'"'), chunk) if self._is_wrapped else chunk, share
 
@@ -124,7 +124,7 @@ class CsvReader:
 
 
 class _Scan:
-    """One pass over a file."""
+    """The state of one pass over a CSV file."""
 
     def __init__(self, reader: CsvReader) -> None:
         layout = reader.layout
@@ -152,7 +152,7 @@ class _Scan:
             yield from self._irregular_blocks(chunk) if block is None else (block,)
 
     def _regular_block(self, chunk: bytes) -> Block | None:
-        """Parse a chunk with Arrow; None unless every line is a data row with the same number of cells."""
+        """Parse a chunk with Arrow. Return None unless every line is a data row with the same number of cells."""
         last_line = chunk[chunk.rfind(b"\n", 0, -1) + 1 :]
         if (
             chunk.startswith(b"#")
@@ -243,7 +243,7 @@ class _Scan:
         )
 
     def _is_data(self, line: int, cells: list[str]) -> bool:
-        """Classify a row without a digit in its key column. If it is a header, use its names from here on."""
+        """Return True if a row without a digit in its key column is data. If it is a header, switch to its names."""
         names = header_names(cells)
         names = self._names if names == header_names(self._names) and any(names) else names
         if not names or tuple(cells) in self._subheaders:
@@ -266,7 +266,8 @@ class _Scan:
         width, short_rows = len(names), 0
         kept, lines, unmatched_lines = [], [], []
         for line, cells in rows:
-            # Between whitespace, an empty cell is invisible, so a short row does not show which cell it lacks.
+            # With a whitespace delimiter, empty cells are invisible, so a short row does not show which cell is
+            # missing.
             is_unclear = self._delimiter == " " and len(cells) < width and is_value(cells[0])
             if is_unclear or (len(cells) > width and any(map(str.strip, cells[width:]))):
                 unmatched_lines.append(line)
@@ -283,7 +284,7 @@ class _Scan:
 
 
 def _has_wrapped_rows(head: bytes) -> bool:
-    """Return whether each row is one quoted cell, as it is after a spreadsheet opened it with the wrong delimiter."""
+    """Return True if each row is one quoted cell, as after a spreadsheet opened it with the wrong delimiter."""
     lines = head.splitlines()[1:100]
     return 2 * sum(b"," in line and bool(_WRAPPED_ROW.fullmatch(line)) for line in lines) > len(lines)
 
@@ -293,7 +294,7 @@ def _is_time(cell: str) -> bool:
 
 
 def _encoding(path: Path) -> str:
-    """Return UTF-8 if the whole file is valid UTF-8; otherwise the Windows encoding for Western languages."""
+    """Return UTF-8 if the whole file is valid UTF-8, and otherwise Windows-1252."""
     decoder = codecs.getincrementaldecoder("utf-8")()
     with open_text(path) as text:
         try:

@@ -1,4 +1,4 @@
-"""Reads a CSV file as a table: examines all of its cells once, and then converts them."""
+"""Reads a CSV file as a table in two passes: the first infers the column types, and the second converts the cells."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _TIME_START = r"^[^0-9:=]{0,24}[0-9]"
 
 
 def recognise(found: Input) -> bool:
-    """Return whether the file is named like a table or starts like one."""
+    """Return True if the file has a table suffix such as ``.csv``, or if its first lines look like a table."""
     if found.path is None or found.path.is_dir() or b"\0" in found.head.rstrip(b"\0"):
         return False
     if any(suffix.lower() in _SUFFIXES for suffix in found.path.suffixes):
@@ -48,7 +48,7 @@ def open_source(found: Input, options: SourceOptions) -> TableSource:
 
 
 class CsvTable:
-    """A CSV file. The constructor reads the whole file, and raises SourceError if it can be read in two ways."""
+    """A CSV file as a table. The constructor reads the whole file, and raises SourceError if it is ambiguous."""
 
     def __init__(self, path: Path, options: SourceOptions) -> None:
         self._path = path
@@ -96,7 +96,7 @@ class CsvTable:
         return self._times[names]
 
     def _check(self) -> None:
-        """Raise SourceError if the layout or the times are in doubt, or if a flag names an unknown column."""
+        """Raise SourceError if the layout or the timestamps are ambiguous, or if a flag refers to an unknown column."""
         if self._unmatched_rows > self._rows:
             raise SourceError(
                 f"{self._path}:{self._first_unmatched_line}: most rows have {self._mismatch} the header. "
@@ -114,11 +114,11 @@ class CsvTable:
                 raise SourceError(f"{self._path}:{line}: the time column {' + '.join(columns)} {problem}.")
 
     def can_be_tag(self, field: str) -> bool:
-        """Return whether a field is a column of the file."""
+        """Return True if a field corresponds to a column of the file, so that -tags can select it."""
         return any(field in plan.fields and field in plan.names for plan in self._plans.values())
 
     def notes(self) -> Iterator[str]:
-        """Describe the layout, the times and the columns."""
+        """Yield messages that describe the detected layout, time format and column types."""
         lines = [f"{self._path}: {self._layout_description()}"]
         for columns, times in self._times.items():
             zone = f", in {self.zone or 'UTC'}" if times.has_local_times else ""
@@ -183,7 +183,7 @@ class CsvTable:
 
 
 def _are_text(columns: Sequence[Any], has_no_time: Bools) -> Bools:
-    """Return which rows without a time are prose, such as a legend: they are mostly empty and have no values."""
+    """Return a mask of the rows without a timestamp that are prose, such as a legend: mostly empty, without values."""
     found = np.zeros(len(has_no_time), np.bool_)
     for index in np.flatnonzero(has_no_time)[:_MAX_TEXT_ROWS].tolist():
         cells = [cell for column in columns if (cell := str(column[index]))]

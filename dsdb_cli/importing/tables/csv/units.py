@@ -1,4 +1,4 @@
-"""Recognizes currency signs and units next to numbers, and relates the units of one column to each other. Pure."""
+"""Recognizes currency signs and units next to numbers, and computes conversion factors within a column."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Determines the type of a column from all of its cells, and converts the cells. Pure."""
+"""Infers the type of a CSV column from all of its cells, and converts the cells. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ PLACEHOLDERS = (
 """The strings that mean "no value" in a column of numbers or booleans, in lowercase."""
 _TRUE, _FALSE = ("true", "wahr"), ("false", "falsch")
 _MAX_TRACKED = 30
-"""The number of distinct words and numbers that are remembered for a column."""
+"""The maximum number of distinct words and numbers that are tracked per column."""
 _SIMPLE = r"^(?:-?(?:0|[1-9][0-9]{0,17})(?:\.[0-9]+)?)?$"
 _AFFIXED = (
     rf"^(?P<open>\()?(?P<sign>[+-])? ?(?P<prefix>{CURRENCY})? ?(?P<inner_open>\()?(?P<inner_sign>[+-])?"
@@ -51,10 +51,11 @@ class _Numbers(NamedTuple):
 
 
 class ColumnValues:
-    """Call ``add`` with every block of the column, then ``decide``, and then ``convert``.
+    """Infers the type of one CSV column and converts its cells.
 
-    In a column of numbers, a string that is neither a number nor a placeholder is a *word*. Words are returned
-    separately, so that they can be stored in a second field.
+    Call ``add`` with every block of the column, then ``decide``, and then ``convert``. In a numeric column, a string
+    that is neither a number nor a placeholder is called a *word*. Words are returned separately, so that they can be
+    stored in a second field.
     """
 
     def __init__(self, name: str, wanted: str, missing: tuple[str, ...]) -> None:
@@ -75,7 +76,7 @@ class ColumnValues:
         self.word_count = 0
 
     def add(self, cells: Any) -> None:
-        """Examine a block of the column."""
+        """Collect evidence about the column's type from a block of its cells."""
         tally = pc.value_counts(cells)
         cells, counts = tally.field("values"), to_numpy(tally.field("counts"))
         if self._missing or not matches(cells, _SIMPLE).all():
@@ -126,7 +127,7 @@ class ColumnValues:
             self._examples[evidence] = first_of(cells, chosen)[:40]
 
     def _is_absent(self, cells: Any, placeholders: tuple[str, ...]) -> Bools:
-        """Return which cells are empty, placeholders or listed by -missing. -999 also matches -999.0."""
+        """Return a mask of the cells that are empty, placeholders or listed by -missing. -999 also matches -999.0."""
         lowercase = pc.utf8_lower(cells)
         given = [text.lower() for text in self._missing]
         found: Bools = to_numpy(pc.is_in(lowercase, pa.array(["", *placeholders, *given])))
@@ -139,7 +140,7 @@ class ColumnValues:
         return found
 
     def decide(self) -> str:
-        """Choose the type. Return what contradicts the type that -types specifies, or an empty string."""
+        """Choose the column's type. Return a description of any values that contradict -types, or an empty string."""
         values, examples = self._counts["values"], self._examples
         if self._wanted == "string" and (values or set(self._placeholders) - {"", *self._missing}):
             self.kind = "string"
@@ -160,7 +161,7 @@ class ColumnValues:
         return ""
 
     def _decide_numbers(self) -> str:
-        """Determine the units and count the words. Return why the column should have strings, or an empty string."""
+        """Determine the units and count the words. Return the reason to import the column as strings, or ""."""
         values, examples = self._counts["values"], self._examples
         units = +self._units
         with_unit = sum(units.values()) - units[""]
@@ -192,17 +193,17 @@ class ColumnValues:
 
     @property
     def decimal_separator(self) -> str:
-        """The decimal separator that most numbers show, or an empty string if none shows it."""
+        """The decimal separator that most of the numbers use, or an empty string if no number reveals it."""
         point, comma = self._counts["only ."], self._counts["only ,"]
         return "" if not point and not comma else "." if point >= comma else ","
 
     @property
     def unclear_number(self) -> str:
-        """A number that is an integer or a fraction depending on the decimal separator, or an empty string."""
+        """An example of an ambiguous number such as 1.234, or an empty string if the column has none."""
         return self._examples.get("unclear", "")
 
     def description(self, decimal_separator: str) -> str:
-        """Describe the type and everything that is changed or omitted."""
+        """Describe the column's type and any values that are converted or omitted."""
         placeholders = {text: count for text, count in self._placeholders.most_common() if text}
         parts = [self.kind or "no values, not imported", *self._remarks]
         if self.kind == "string":
@@ -219,18 +220,21 @@ class ColumnValues:
         return ", ".join(parts)
 
     def word_description(self) -> str:
-        """Describe the field that has the words."""
+        """Describe the additional string field that stores the non-numeric cells of the column."""
         example = f', such as "{self._examples["word"]}"' if "word" in self._examples else ""
         return f"string, for {counted(self.word_count, 'cell')} of {self._name} without a number{example}"
 
     def convert(self, cells: Any, decimal_separator: str) -> tuple[Any, Any]:
-        """Return the values and the words of a block. Both are null if a cell has none; the words may be None."""
+        """Convert a block, and return one array of values and one of non-numeric words.
+
+        Each array has nulls for the cells that do not apply. The words are None if the column has none.
+        """
         if self._is_simple and self.kind != "string" and decimal_separator == ".":
             return pc.if_else(pc.equal(cells, ""), NO_STRING, cells).cast(self._number_type()), None
         return self.convert_distinct(cells, decimal_separator)
 
     def convert_distinct(self, cells: Any, decimal_separator: str) -> tuple[Any, Any]:
-        """Convert a block without the shortcut for plain numbers."""
+        """Convert a block by processing each distinct cell once, without the fast path for plain numbers."""
         encoded = cells.dictionary_encode()
         cells, words = encoded.dictionary, None
         is_absent = self._is_absent(cells, () if self.kind == "string" else PLACEHOLDERS)
@@ -283,7 +287,7 @@ def _split(cells: Any) -> _Numbers:
 
 
 def _are_too_long(digits: Any) -> Bools:
-    """Return which cells are integers that do not fit in 64 bits."""
+    """Return a mask of the cells that are integers too large for 64 bits."""
     found = matches(digits, "^-?[0-9]{19,}$").copy()
     found[found] = [not -(2**63) <= int(text) < 2**63 for text in digits.filter(pa.array(found)).to_pylist()]
     return found
@@ -295,5 +299,5 @@ def _remember(known: set[str], cells: Any, chosen: Bools) -> None:
 
 
 def _only(values: Any, chosen: Bools) -> Any:
-    """Return the values, with nulls in place of the values that are not chosen."""
+    """Return the values with nulls wherever the mask ``chosen`` is false."""
     return pc.if_else(pa.array(chosen), values, pa.scalar(None, values.type))

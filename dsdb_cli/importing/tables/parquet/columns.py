@@ -30,7 +30,7 @@ _SAMPLE_ROWS = 2_000
 
 
 def flattened(batch: Any) -> Any:
-    """Return a batch in which the members of structs are columns, such as ``position.lat``, with unique names."""
+    """Flatten struct columns into uniquely named top-level columns, such as ``position.lat``."""
     names: list[str] = []
     arrays = []
     pending = list(zip(batch.schema.names, batch.columns, strict=True))[::-1]
@@ -82,7 +82,7 @@ class ParquetColumns:
         self.examined = _top_level(schema, doubtful if is_typed else [*self._time_names, *doubtful])
 
     def _find_time(self, sample: Any) -> tuple[TimeColumns, list[str]]:
-        """Return how the time columns are joined, counting positions among them, and their names."""
+        """Return the time columns and their names. Positions are relative to that list of names."""
         table = self._options.table
         names = [name for name, kind in self._types.items() if _field_type(kind) not in ("", "binary")]
         typed = [position for position, name in enumerate(names) if _is_moment(self._types[name])]
@@ -149,12 +149,12 @@ class ParquetColumns:
                     raise SourceError(f"{self.path}: column {name} cannot be {self._wanted(name)}: {error}") from error
 
     def check(self) -> None:
-        """Raise SourceError if the times can be read in two ways."""
+        """Raise SourceError if the format of the time column is ambiguous or not recognized."""
         if self._strings is not None and self._rows and (problem := self._strings.problem()):
             raise SourceError(f"{self.path}: the time column {' + '.join(self._time_names)} {problem}.")
 
     def describe(self) -> Iterator[str]:
-        """Yield one line for each column."""
+        """Yield one line per column that describes its role and type."""
         if self._strings is None:
             form, is_local = "", getattr(self._types[self._time_names[0]], "tz", None) is None
         else:
@@ -179,7 +179,7 @@ class ParquetColumns:
         return self._time.cells([_time_strings(batch.column(name)) for name in self._time_names])
 
     def times(self, batch: Any) -> Times:
-        """Return the times of a batch."""
+        """Return the timestamps of a record batch."""
         if self._strings is not None:
             return self._strings.convert(self._time_cells(batch))
         values = batch.column(self._time_names[0])
@@ -190,14 +190,14 @@ class ParquetColumns:
         return Times(numbers * unit_ns, is_valid, np.full(len(values), values.type.tz is None))
 
     def tag_values(self, batch: Any) -> dict[str, Any]:
-        """Return the tags of a batch."""
+        """Return the tag values of a record batch, as one array per tag key."""
         tags = {key: (name, batch.column(name)) for name, key in self.tags.items()}
         return {
             key: one if name in self.string_tags else self._strings_of(name, one) for key, (name, one) in tags.items()
         }
 
     def field_values(self, batch: Any) -> dict[str, Any]:
-        """Return the fields of a batch."""
+        """Return the field values of a record batch, as one array per field key."""
         return {key: self._field(name, _decoded(batch.column(name))) for name, key in self.fields.items()}
 
     def _kind(self, name: str) -> str:
@@ -248,7 +248,7 @@ def _is_moment(kind: Any) -> bool:
 
 
 def _time_strings(values: Any) -> Any:
-    """Return a column as the strings that a CSV file would have."""
+    """Convert a column to the strings that it would have in a CSV file."""
     values = _decoded(values)
     if pa.types.is_floating(values.type):
         # Arrow writes large floats with an exponent.

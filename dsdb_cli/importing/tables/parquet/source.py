@@ -76,7 +76,7 @@ class ParquetTable:
         }
 
     def can_be_tag(self, field: str) -> bool:
-        """Return whether a field is a column."""
+        """Return True if a field corresponds to a column, so that -tags can select it."""
         return any(field in columns.fields for columns in self._schemas)
 
     def notes(self) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Selects the columns that contain the time of each row, by their names and a sample of their cells. Pure."""
+"""Selects the columns that contain each row's timestamp, based on their names and a sample of their cells."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _ZONE_CELL = r"^(?:[A-Z]{2,3}[TZ]|UTC|(?:UTC|GMT)[+-][\d:]+|[+-]\d\d:?\d\d)$"
 
 
 class TimeColumnFinder:
-    """Examines the names of a table and the cells of its first rows."""
+    """Finds the time columns of a table from its column names and its first rows."""
 
     def __init__(self, names: Sequence[str], sample: Sequence[Any], unnamed: Sequence[bool]) -> None:
         self._names = names
@@ -75,7 +75,7 @@ class TimeColumnFinder:
         return TimeColumns(tuple(parts))
 
     def find(self) -> TimeColumns | None:
-        """Return the columns with the time, or None if there are none."""
+        """Return the columns that make up the timestamp, or None if there are none."""
         named = named_time_columns(self._names)
         rest = sorted(
             set(range(len(self._names))) - set(named), key=lambda one: (not is_time_name(self._names[one]), one)
@@ -96,7 +96,7 @@ class TimeColumnFinder:
         return TimeColumns((*parts, *self._zone_part(parts)))
 
     def _finer_column(self, parts: list[tuple[int, str]]) -> list[tuple[int, str]]:
-        """Return a column that has the same dates as ``parts`` and also a time of day, as a list of one or none."""
+        """Find a column with the same dates as ``parts`` plus a time of day. Return a list of at most one column."""
         dates = TimeColumns(tuple(parts)).cells(self._columns)
         repeats, named = len(pc.unique(dates)) < len(dates), named_time_columns(self._names)
         for position, name in enumerate(self._names):
@@ -108,7 +108,7 @@ class TimeColumnFinder:
         return []
 
     def _clock_details(self, parts: list[tuple[int, str]]) -> list[tuple[int, str]]:
-        """Return the columns that directly follow a time of day and have its milliseconds, or AM and PM."""
+        """Return the columns that directly follow a time of day and contain its milliseconds or AM/PM."""
         found: list[tuple[int, str]] = []
         start = parts[-1][0] + 1
         for position in range(start, len(self._names)) if parts[-1][1] not in _DATE_ROLES else ():
@@ -149,7 +149,7 @@ class TimeColumnFinder:
         return float(matches(cells, _HAS_CLOCK).mean()) < 0.1
 
     def _part(self, role: str, taken: dict[int, str]) -> list[tuple[int, str]]:
-        """Return the first column whose name and numbers fit one part of a date or time, as a list of one or none."""
+        """Find the first column whose name and values fit a date or time component. Return a list of at most one."""
         low, high = _PART_RANGES[role]
         for position, word in enumerate(self._words):
             if position in taken or word.removesuffix("utc") not in PART_NAMES[role]:

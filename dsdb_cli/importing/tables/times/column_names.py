@@ -1,4 +1,4 @@
-"""The names that people and programs give to columns with times. Pure."""
+"""Recognizes the common names of date and time columns. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _TIME_NAMES = (
     "createdat", "recordedat", "measuredat", "horodatage", "dateheure", "fecha", "fechahora", "hora", "tijd",
     "tijdstip", "dato", "tidspunkt", "czas", "dataora",
 )  # fmt: skip
-"""The names of time columns, the most likely first."""
+"""Common names of time columns, in order of likelihood."""
 _TIME_WORD = re.compile(
     r"time(?!zone|s$|out|r$)|date|datum|zeit|tijd|fecha|epoch|yyyymm|^(?:dt|t|day|start|period|tag)$"
 )
@@ -34,7 +34,7 @@ ZONE_NAMES = ("tz", "tzcd", "timezone", "zone", "zeitzone", "utcoffset", "timeof
 
 
 def name_word(name: str) -> str:
-    """Return a name without case, spaces, punctuation and text in brackets."""
+    """Normalize a column name: fold its case, and remove spaces, punctuation and bracketed text."""
     bare = _IN_BRACKETS.sub("", name) or name
     return "".join(char for char in bare.casefold() if char.isalnum())
 

@@ -1,4 +1,4 @@
-"""Joins the columns that contain the parts of a time into one string per row. Pure."""
+"""Joins the columns that contain the components of a timestamp into one string per row."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class TimeColumns:
 
     @property
     def positions(self) -> list[int]:
-        """The positions of the columns."""
+        """The positions of the time columns in the table."""
         return [position for position, _ in self.parts]
 
     def cells(self, columns: Sequence[Any]) -> Any:

@@ -1,4 +1,4 @@
-"""Determines what a column of numeric times means, and converts it. Pure."""
+"""Infers the unit of a numeric time column, and converts its values to nanoseconds."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ NUMBER = r"^[+-]?\d{1,19}(?:[.,]\d+)?$"
 EXCEL = "excel"
 UNIT_NAMES = {"s": "seconds", "ms": "milliseconds", "u": "microseconds", "ns": "nanoseconds"}
 _UNIT_BOUNDS = (10**8, 10**11, 10**14, 10**17)
-"""The smallest number that is read in each unit. Each one is a time in March 1973."""
+"""The smallest number that is interpreted in each unit. Each bound is a timestamp in March 1973."""
 _EXCEL_DAYS = (20_000, 80_000)
 _EXCEL_EPOCH_DAYS = 25_569
 _DAY_MS = 86_400_000
@@ -28,7 +28,7 @@ _DAY_MS = 86_400_000
 
 @dataclass(slots=True)
 class Magnitudes:
-    """The magnitudes of all numbers in a time column."""
+    """Counts the numbers in a time column by magnitude, to infer their unit."""
 
     by_unit: Counter[str] = field(default_factory=Counter)
     count: int = 0
@@ -36,7 +36,7 @@ class Magnitudes:
     excel_days: int = 0
 
     def add(self, numbers: npt.NDArray[np.float64]) -> None:
-        """Include some numbers."""
+        """Add a block of numbers to the counts."""
         counts = np.bincount(np.searchsorted(_UNIT_BOUNDS, np.abs(numbers), "right"), minlength=5)
         self.by_unit.update({unit: count for unit, count in zip(UNIT_NAMES, counts[1:].tolist(), strict=True) if count})
         self.count += len(numbers)
@@ -44,16 +44,16 @@ class Magnitudes:
         self.excel_days += int(((numbers >= _EXCEL_DAYS[0]) & (numbers <= _EXCEL_DAYS[1])).sum())
 
     def units(self) -> list[str]:
-        """Return the unit of the numbers, or no unit if their magnitude does not show it.
+        """Return the units that the magnitudes of the numbers indicate, or an empty list if they are inconclusive.
 
-        There are several units only if every number is a time in this century in one of them.
+        Several units are returned only if every number is a timestamp of this century in one of them.
         """
         if self.modern == self.count:
             return [unit for unit in UNIT_NAMES if unit in self.by_unit]
         return [unit for unit, count in self.by_unit.most_common(1) if 2 * count > self.count]
 
     def problem(self) -> str:
-        """Return why the unit is unknown, and the flag that specifies it; an empty string if the unit is known."""
+        """Return a message that explains why the unit is unknown and which flag sets it, or "" if it is known."""
         if self.units():
             return ""
         if self.excel_days == self.count:
@@ -65,7 +65,7 @@ class Magnitudes:
 
 
 def split_number(cells: Any) -> tuple[Int64s, Int64s, Bools]:
-    """Return the integer part and the billionths of strings that match NUMBER, and which of them fit in 64 bits."""
+    """Split numeric strings into integer parts and billionths, with a mask of those that fit in 64 bits."""
     try:
         return to_numpy(cells.cast(pa.int64())), np.zeros(len(cells), np.int64), np.ones(len(cells), np.bool_)
     except pa.ArrowInvalid:
@@ -77,7 +77,7 @@ def split_number(cells: Any) -> tuple[Int64s, Int64s, Bools]:
 
 
 def epoch_times(whole: Int64s, billionths: Int64s, units: list[str]) -> tuple[Int64s, Bools]:
-    """Return nanoseconds since 1970, and which of them are in the supported range."""
+    """Convert numbers to nanoseconds since 1970, with a mask of those that are in the supported range."""
     if units == [EXCEL]:
         # Spreadsheets keep times to the millisecond.
         milliseconds = (whole - _EXCEL_EPOCH_DAYS) * _DAY_MS + (billionths * _DAY_MS + 10**9 // 2) // 10**9

@@ -1,4 +1,4 @@
-"""Computes timestamps from the groups that a pattern has captured. Pure."""
+"""Computes timestamps from the groups that a date pattern has captured. This module performs no I/O."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from dsdb_cli.importing.tables.times.zones import fixed_offset_s
 from dsdbd.model.columns import Bools, Int64s
 
 _FIRST_SHORT_YEAR = 1950
-"""A year with two digits is one of the hundred years that start here."""
+"""A two-digit year is mapped to the 100-year window that starts with this year."""
 
 
 class Times(NamedTuple):
-    """Converted cells: their nanoseconds, which of them are valid, and which of them have no time zone."""
+    """Parsed timestamps in nanoseconds, with masks of those that are valid and those that have no time zone."""
 
     time_ns: Int64s
     is_valid: Bools
@@ -35,7 +35,7 @@ def zone_offset_s(zone: str) -> int | None:
 
 
 def times_of_parts(parts: Mapping[str, Any]) -> Times:
-    """Convert string arrays that are named as the groups in ``patterns``."""
+    """Compute timestamps from string arrays of date components, keyed by the group names in ``patterns``."""
     count = len(parts["year"])
 
     def number(name: str, default: int = 0) -> Int64s:
@@ -74,7 +74,7 @@ def times_of_parts(parts: Mapping[str, Any]) -> Times:
 
 
 def captured(cells: Any, pattern: str) -> tuple[dict[str, Any], Bools]:
-    """Return the groups that a pattern captures in the matching cells, and which cells match."""
+    """Return the groups that a pattern captures in the matching cells, and a mask of the cells that match."""
     parts = pc.extract_regex(cells, pattern)
     is_match = to_numpy(parts.is_valid())
     parts = parts if is_match.all() else parts.filter(pa.array(is_match))

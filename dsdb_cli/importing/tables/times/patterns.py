@@ -1,4 +1,4 @@
-"""The date and time formats that are recognized, as regular expressions with named groups. Pure."""
+"""The recognized date and time formats, as regular expressions with named groups."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ ZONE_HOURS = {
     "EEST": 3, "EST": -5, "EDT": -4, "CDT": -5, "MST": -7, "MDT": -6, "PST": -8, "PDT": -7, "AKST": -9, "AKDT": -8,
     "HST": -10, "JST": 9, "KST": 9, "AEST": 10, "AEDT": 11, "AWST": 8, "NZST": 12, "NZDT": 13,
 }  # fmt: skip
-"""Abbreviations with one common meaning. CST, BST and IST have several, and require -timezone."""
+"""UTC offsets of unambiguous time zone abbreviations. CST, BST and IST are ambiguous and require -timezone."""
 
 _OFFSET = r"(?:UTC|GMT)? ?[+-]\d{1,2}(?::?\d\d)?"
 ZONE = rf"{_OFFSET}|[Zz]|UTC|GMT|UT|[A-Z]{{2,3}}[TZ]"
@@ -35,7 +35,7 @@ _YMD = r"(?P<year>\d{4})[-/.:_] ?(?P<month>\d{1,2})[-/.:_] ?(?P<day>\d{1,2})"
 
 UNORDERED_DATE = r"^(?P<a>\d{1,2})(?P<separator>[-/.]) ?(?P<b>\d{1,2})[-/.] ?(?P<c>\d{4}|\d\d)"
 UNORDERED = UNORDERED_DATE + _CLOCK + _END
-"""Dates such as 01/02/26, in which only the whole column can show the order of day, month and year."""
+"""Matches dates such as 01/02/26, whose order of day, month and year must be inferred from the whole column."""
 COMPACT = rf"^(?P<year>(?:1[7-9]|2[01])\d\d)(?P<month>[01]\d)(?P<day>[0-3]\d)(?:[T _:-]?{_COMPACT_CLOCK})?"
 COMPACT += _END
 COMPACT_WITH_SHORT_YEAR = r"^(?P<year>\d\d)(?P<month>[01]\d)(?P<day>[0-3]\d)(?P<hour>\d\d)(?P<minute>\d\d)(?:[0-5]\d)?$"
@@ -72,7 +72,10 @@ _DIRECTIVES = {
 
 
 def format_pattern(time_format: str) -> str:
-    """Translate a format for ``strptime``. Raises ValueError with what a valid format has."""
+    """Translate a ``strptime`` format into a regular expression.
+
+    Raises ValueError with a description of the valid formats if the format is not supported.
+    """
     parts = []
     for token in re.findall(r"%.?|\s+|.", time_format.replace("%F", "%Y-%m-%d").replace("%T", "%H:%M:%S")):
         if token.startswith("%") and token[1:] not in _DIRECTIVES:
@@ -86,7 +89,7 @@ def format_pattern(time_format: str) -> str:
 
 
 def simplified(cells: Any) -> Any:
-    """Remove what does not affect a time: weekdays, extra spaces, names after an offset and the end of an interval."""
+    """Remove irrelevant parts of timestamps: weekdays, extra spaces, zone names after offsets, and interval ends."""
     cells = pc.replace_substring_regex(to_ascii(cells), r"\s+", " ")
     for pattern in (_WEEKDAY_PREFIX, _ZONE_COMMENT, INTERVAL):
         cells = pc.replace_substring_regex(cells, pattern, r"\1")
@@ -94,7 +97,7 @@ def simplified(cells: Any) -> Any:
 
 
 def are_dates(cells: Any) -> Any:
-    """Return which cells have one of the recognized formats."""
+    """Return a mask of the cells that have a recognized date format."""
     return matches(simplified(cells), _ANY_FORMAT)
 
 

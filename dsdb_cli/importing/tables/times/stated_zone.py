@@ -1,4 +1,4 @@
-"""Finds a time zone that a file states outside its time cells. Pure."""
+"""Finds a time zone that a file specifies in its header or preamble. This module performs no I/O."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Converts a column of times that are strings. The whole column determines the format. Pure."""
+"""Parses a column of timestamp strings, inferring the format from the whole column."""
 
 from __future__ import annotations
 
@@ -25,11 +25,17 @@ _ISO = r"^(?:19|20|21)\d\d-\d\d-\d\d(?:[T ]\d\d(?::|$)|$)"
 _ZONE_NAME = r"\d(?: ?[AP]M)? ?(?P<zone>[A-Z]{2,3}[TZ])(?: \d{4})?$"
 _MAX_STEP_NS = 3 * 3_600 * 10**9
 _MIN_UNAMBIGUOUS_ROWS = 25
-"""More consecutive epoch seconds than this cannot all end in a valid hour."""
+"""The number of rows that distinguishes YYYYMMDDHH dates from epoch seconds.
+
+This many consecutive epoch seconds cannot all end in a valid hour.
+"""
 
 
 class TimeStrings:
-    """Call ``add`` with every block of the column, then check ``problem``, and then call ``convert``."""
+    """Infers the format of a time column and converts its cells.
+
+    Call ``add`` with every block of the column, then check ``problem``, and then call ``convert``.
+    """
 
     def __init__(self, options: TableOptions, precision: str = "", *, is_influx: bool = False) -> None:
         self._options = options
@@ -45,7 +51,7 @@ class TimeStrings:
         self._dates: set[tuple[int, int, int]] = set()
 
     def add(self, cells: Any) -> None:
-        """Examine a block of the column."""
+        """Collect evidence about the time format from a block of the column."""
         cells = cells.filter(pc.not_equal(cells, ""))
         if not len(cells):
             return
@@ -147,7 +153,7 @@ class TimeStrings:
 
     @property
     def is_month_first(self) -> bool:
-        """Whether the dates are written as in the United States."""
+        """True if the dates have the month before the day, as in the United States."""
         return "unordered" in self._examples and self._order() == "month-first"
 
     def _note(self, evidence: str, cells: Any, chosen: Bools) -> None:
@@ -211,7 +217,7 @@ class TimeStrings:
         return shown[0] if shown else ("ambiguous" in self._examples and self._continuous_order()) or "day-first"
 
     def _number_format(self) -> str:
-        """Return the pattern of the numbers if they are dates, such as 2025011909."""
+        """Return the date pattern if the column's numbers are dates such as 2025011909, or an empty string."""
         numbers, compact = self._magnitudes.count, self._counts["compact"]
         if self._unit or self._is_influx or not numbers:
             return ""
@@ -229,12 +235,12 @@ class TimeStrings:
 
     @property
     def has_local_times(self) -> bool:
-        """Whether some times have no time zone."""
+        """True if some timestamps in the column have no time zone."""
         is_formatted = self._given_format or self._number_format() or self._unit == EXCEL
         return bool(self._counts["local"] or is_formatted or self._has_intervals())
 
     def description(self) -> str:
-        """Describe how the column is read."""
+        """Describe the detected time format for the user."""
         units = self._units()
         if units and self._magnitudes.count > self._counts["dates"]:
             names = " or ".join(UNIT_NAMES.get(unit, f"units of {unit}") for unit in units)
@@ -247,14 +253,14 @@ class TimeStrings:
         return ", ".join(parts)
 
     def convert(self, cells: Any) -> Times:
-        """Convert a block of the column."""
+        """Convert a block of the column to timestamps."""
         if self._has_intervals():
             cells = pc.replace_substring_regex(cells, patterns.INTERVAL_OR_OFFSET, r" \1:\2")
         iso = None if self._given_format else _iso_times(cells)
         return self.convert_with_patterns(cells) if iso is None else iso
 
     def convert_with_patterns(self, cells: Any) -> Times:
-        """Convert a block without the shortcut for ISO 8601."""
+        """Convert a block to timestamps with regular expressions, without the fast path for ISO 8601."""
         encoded = cells.dictionary_encode()
         cells = to_ascii(encoded.dictionary)
         found = Times(np.zeros(len(cells), np.int64), np.zeros(len(cells), np.bool_), np.zeros(len(cells), np.bool_))
@@ -288,17 +294,20 @@ class TimeStrings:
 
 
 def _in_order(parts: dict[str, Any], order: str) -> dict[str, Any]:
-    """Name the three numbers of a date such as 01/02/26."""
+    """Assign the three numbers of a date such as 01/02/26 to day, month and year according to ``order``."""
     return parts | {name: parts[group] for name, group in _ORDERS[order].items()}
 
 
 def _has_date_length(cells: Any) -> Bools:
-    """Return which numbers have as many digits as a date, or a date with hours, minutes, seconds or milliseconds."""
+    """Return a mask of the numbers that have as many digits as a compact date, with or without a time of day."""
     return matches(cells, r"^(?:\d{8}|\d{10}|\d{12}|\d{14}(?:[.,]\d+)?|\d{17})$")
 
 
 def _iso_times(cells: Any) -> Times | None:
-    """Convert a block in which every cell is in ISO 8601, and either all cells or no cells have a UTC offset."""
+    """Convert a block of ISO 8601 timestamps quickly, or return None if it does not qualify.
+
+    Every cell must be in ISO 8601 format, and either all cells or none must have a UTC offset.
+    """
     if not len(cells) or not matches(cells.slice(0, 1), _ISO).all():
         return None
     for zone in (None, "UTC"):

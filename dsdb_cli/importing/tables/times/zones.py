@@ -33,14 +33,17 @@ def fixed_offset_s(zone: str) -> int | None:
 
 
 class _Repeated(NamedTuple):
-    """A row whose local time occurs twice."""
+    """A row whose local time occurs twice because daylight saving time ends."""
 
     place: tuple[str, int]
     local_ns: int
 
 
 class LocalTimes:
-    """The conversion for one table. For a zone with daylight saving time, the constructor reads the table once."""
+    """Converts the local times of one table to UTC.
+
+    If the time zone has daylight saving time, the constructor reads the table once.
+    """
 
     def __init__(self, zone: str, read: Callable[[], Iterable[object]]) -> None:
         self.warnings: list[str] = []
@@ -63,7 +66,7 @@ class LocalTimes:
         return replace(rows, times=rows.times - offsets)
 
     def _offsets(self, rows: Rows) -> tuple[Int64s, Int64s]:
-        """Return the UTC offsets before and after a change of the clocks. They are equal for all other rows."""
+        """Return each row's UTC offset before and after a clock change. The two differ only for rows affected by it."""
         minutes = rows.times // _MINUTE_NS
         days, day_of = np.unique(minutes // _DAY_MINUTES, return_inverse=True)
         starts = (days * _DAY_MINUTES).tolist()
