@@ -50,7 +50,7 @@ class TextInput:
         try:
             return next(self._pieces, b"")
         except (EOFError, zlib.error, gzip.BadGzipFile) as error:
-            raise SourceError(f"{self._path} is packed with gzip and damaged: {error}. Copy it once more.") from error
+            raise SourceError(f"{self._path} is a corrupt gzip file: {error}. Copy the file again.") from error
         except TextError as error:
             raise SourceError(f"{self._path}:{error.line}: {error.cause}.") from error
 

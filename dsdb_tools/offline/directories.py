@@ -72,7 +72,7 @@ def find_nodes(locations: tuple[str, ...], wal_flag: str, meta_flag: str, findin
         elif wal := next((one for one in (path, path / "wal") if is_wal_directory(one)), None):
             places[_data_of(wal, findings)] = SHARD_DEPTH, str(wal)
         else:
-            raise ShellError(f"{location} is not a data directory of DSDB; import it with a separate command")
+            raise ShellError(f"{location} is not a DSDB data directory; import it with a separate command")
     roots = {_data_directory(path, depth) for path, (depth, _) in places.items()}
     if len(roots) > 1 and wal_flag not in ("", NONE):
         raise UsageError("-wal-dir applies to one data directory; put each WAL next to its data directory instead")
@@ -138,7 +138,7 @@ def _reject_if_in_use(data: Path, mark: Mark | None) -> None:
 def _given_wal(wal: Path, data: Path, mark: Mark | None) -> Path:
     found = _read_mark(wal)
     if not _is_wal(wal):
-        raise ShellError(f"-wal-dir: {wal} is not a readable WAL directory of DSDB; nothing was imported")
+        raise ShellError(f"-wal-dir: {wal} is not a readable DSDB WAL directory; nothing was imported")
     if mark is not None and found is not None and found.uuid != mark.uuid:
         raise ShellError(f"-wal-dir: {wal} belongs to node {found.uuid}, but {data} belongs to node {mark.uuid}")
     if is_locked(wal):

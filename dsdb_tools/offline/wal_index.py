@@ -70,7 +70,7 @@ class WalIndex:
         elif damage.torn_at is not None and data[damage.torn_at :].strip(b"\0"):
             size = len(data) - damage.torn_at
             if number == self.last_file:
-                findings.note(f"{path} ends with {size} bytes of an incomplete record, as a crash leaves them.")
+                findings.note(f"{path} ends with {size} bytes of an incomplete record, which is normal after a crash.")
             else:
                 findings.problem(f"{path} is truncated; its last {size} bytes were not read")
 

@@ -201,8 +201,8 @@ class TimeStrings:
             )
         if "day-first" in examples and "month-first" in examples:
             return (
-                f'has both "{examples["day-first"]}" and "{examples["month-first"]}", so day and month change places. '
-                "Correct the file, or use -dates day-first or -dates month-first"
+                f'has both "{examples["day-first"]}" and "{examples["month-first"]}", so the order of day and '
+                "month is inconsistent. Correct the file, or use -dates day-first or -dates month-first"
             )
         if "ambiguous" in examples and not ({"day-first", "month-first"} & set(examples) or self._continuous_order()):
             return f'has dates such as "{examples["ambiguous"]}". Use -dates day-first or -dates month-first'
