@@ -37,7 +37,10 @@ def main(words: Sequence[str]) -> int:
 
 
 def run(words: Sequence[str], environ: Mapping[str, str]) -> int:
-    """Run the import and return the exit status: 0 on success, 1 if any data was lost, 2 for invalid arguments."""
+    """Run the import and return its exit status.
+
+    The status is 0 on success, 1 if any data was not read or not stored, and 2 for an invalid command line.
+    """
     return run_program("import", lambda: _run(parse_import(words, environ)))
 
 
