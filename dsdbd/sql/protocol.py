@@ -30,7 +30,7 @@ class _Message(msgspec.Struct, frozen=True, tag=True):
 
 
 class InstanceLimits(msgspec.Struct, frozen=True):
-    """The resources of one DuckDB instance. ``temp_bytes`` is 0 if it may not write to the disk."""
+    """The resource limits of one DuckDB instance. ``temp_bytes`` is 0 if it must not spill to disk."""
 
     memory_bytes: int
     threads: int
@@ -46,7 +46,7 @@ class FunctionsSource(msgspec.Struct, frozen=True):
 
 
 class Setup(_Message, frozen=True):
-    """The configuration of a worker. It uses the first of ``functions`` that loads."""
+    """The configuration of a worker. The worker uses the first version in ``functions`` that loads."""
 
     limits: InstanceLimits
     temp_dir: str
@@ -54,10 +54,10 @@ class Setup(_Message, frozen=True):
 
 
 class Ready(_Message, frozen=True):
-    """A worker has started.
+    """The message that a worker sends when it has started.
 
     ``functions_problem`` is the load error of the newest functions file. ``sandbox_problem`` explains why the kernel
-    does not restrict the worker's file access.
+    does not restrict the worker's file access. Both are empty if there is no problem.
     """
 
     functions_problem: str
@@ -77,7 +77,7 @@ class Client(msgspec.Struct, frozen=True):
 
     @property
     def literal_context(self) -> Context:
-        """The settings on which the values of dates and times depend."""
+        """The session settings that affect how date and time literals are parsed."""
         return Context(self.time_zone, self.view.settings["DateStyle"], self.transaction_start_us)
 
 
@@ -117,7 +117,7 @@ class FoundTable(msgspec.Struct, frozen=True):
 
 
 class Tables(_Message, frozen=True):
-    """A table for each requested name, or None if the table does not exist."""
+    """The response to ``FindTables``: a table for each requested name, or None if it does not exist."""
 
     tables: list[FoundTable | None]
 
@@ -142,14 +142,14 @@ class Catalog(_Message, frozen=True):
 
 
 class OpenScan(_Message, frozen=True):
-    """Start to read the rows of an encoded plan. The response is the first ``Rows``."""
+    """Start a scan for an encoded query plan. The response is the first ``Rows`` message."""
 
     scan: int
     plan: bytes
 
 
 class ContinueScan(_Message, frozen=True):
-    """Read the next ``Rows`` of a scan."""
+    """Request the next ``Rows`` message of an open scan."""
 
     scan: int
 
@@ -161,7 +161,10 @@ class ReadAggregates(_Message, frozen=True):
 
 
 class Aggregates(_Message, frozen=True):
-    """The payload is an encoded partial result, or empty if the worker has to read the rows."""
+    """The response to ``ReadAggregates``.
+
+    The payload is an encoded partial result, or empty if the worker has to scan the rows instead.
+    """
 
 
 class RequestFailed(_Message, frozen=True):
@@ -169,23 +172,27 @@ class RequestFailed(_Message, frozen=True):
 
 
 class Rows(_Message, frozen=True):
-    """The payload is an Arrow IPC stream with rows of a scan or of the result. ``warning`` is for the client."""
+    """A chunk of scan or result rows, with an Arrow IPC stream as payload. ``warning`` is for the client."""
 
     is_last: bool
     warning: str = ""
 
 
 class Described(_Message, frozen=True):
-    """The payload is an Arrow IPC stream whose first ``parameter_count`` columns have the types of the parameters."""
+    """The response to ``Describe``.
+
+    The payload is an Arrow IPC stream. Its first ``parameter_count`` columns have the types of the parameters, and the
+    remaining columns are the result columns.
+    """
 
     parameter_count: int
 
 
 class Failed(_Message, frozen=True):
-    """A statement failed; the first three fields are those of ``SqlError``.
+    """The message that reports a failed statement. The first three fields are the fields of ``SqlError``.
 
-    ``is_from_request``: the cause is the last ``RequestFailed``. ``is_fatal``: the worker must not be reused.
-    ``traceback`` is set for an internal error.
+    ``is_from_request`` is true if the last ``RequestFailed`` caused the failure. ``is_fatal`` is true if the worker
+    must not be reused. ``traceback`` is set for an internal error.
     """
 
     message: str = ""
@@ -257,13 +264,13 @@ def decode_rows(payload: Any) -> tuple[Any, list[Any]]:
 
 
 def encode_description(description: Description) -> Frame:
-    """Return the message for a description."""
+    """Encode a statement description as a ``Described`` message and its payload."""
     fields = [*(pa.field("", kind) for kind in description.parameters), *description.schema]
     return Described(len(description.parameters)), encode_rows(pa.schema(fields))
 
 
 def decode_description(message: Described, payload: Any) -> Description:
-    """Return the description in a message."""
+    """Decode a ``Described`` message and its payload into a statement description."""
     fields, count = list(decode_rows(payload)[0]), message.parameter_count
     return Description(tuple(field.type for field in fields[:count]), pa.schema(fields[count:]))
 

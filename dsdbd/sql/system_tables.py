@@ -1,6 +1,6 @@
-"""SystemTables: the tables of the schema ``system``, which show the cluster as its operator asks for it.
+"""The tables of the ``system`` schema, which show the state of the cluster to operators.
 
-Their columns have the names of ``/cluster/status``, SHOW SHARDS and SHOW QUERIES where these show the same.
+Columns have the same names as the corresponding values in ``/cluster/status``, SHOW SHARDS and SHOW QUERIES.
 """
 
 from __future__ import annotations
@@ -122,11 +122,11 @@ SCHEMAS: Mapping[str, Any] = {
         "settings": _SETTINGS,
     }.items()
 }
-"""The tables by name."""
+"""The Arrow schema of each system table, by name."""
 
 
 class SystemTables:
-    """Makes the tables when a statement names them."""
+    """Builds system tables on demand, when a statement references them."""
 
     def __init__(self, services: Services) -> None:
         self._node = services.node
@@ -134,7 +134,7 @@ class SystemTables:
         self._operations = ShardOperations(services.node, services.detector, services.membership)
 
     async def table(self, name: str, session: SqlSession) -> Any:
-        """The table as it is now. Asks other nodes where only they know. Raises Forbidden."""
+        """Return the current contents of a system table, querying other nodes if necessary. Raises Forbidden."""
         if not may_read(name, session):
             raise Forbidden(f"system.{name} is for administrators")
         return pa.Table.from_pylist(list(await self._rows(name, session)), SCHEMAS[name])
@@ -158,7 +158,7 @@ class SystemTables:
 
 
 def may_read(name: str, session: SqlSession) -> bool:
-    """Whether the user may read a table. Two have rows for users who are no administrators."""
+    """Return True if the user may read a system table. Non-admins can read only ``queries`` and ``shards``."""
     return session.is_admin or name in ("queries", "shards")
 
 
@@ -168,7 +168,7 @@ def _may_see(state: MetaState, session: SqlSession, query: QueryActivity) -> boo
 
 
 def node_rows(status: Row, now_ns: int) -> Iterator[Row]:
-    """The rows of ``system.nodes``, from the document of ``/cluster/status``."""
+    """Yield the rows of ``system.nodes``, given the ``/cluster/status`` document."""
     for node in status["nodes"]:
         now = {} if node["activity"] is None else msgspec.structs.asdict(node["activity"])
         contact_s, paused_s = node["last_contact_s"], node["paused_s"]
@@ -183,7 +183,10 @@ def node_rows(status: Row, now_ns: int) -> Iterator[Row]:
 
 
 def query_rows(status: Row, now_ns: int, is_visible: Callable[[QueryActivity], bool]) -> Iterator[Row]:
-    """The rows of ``system.queries``, from the same document. A node that does not answer has one that says so."""
+    """Yield the rows of ``system.queries``, given the ``/cluster/status`` document.
+
+    An unreachable node is reported as a single row with the status ``unknown``.
+    """
     for node in status["nodes"]:
         if node["activity"] is None:
             yield {"tcp_addr": node["tcp_addr"], "query": None, "status": f"unknown: {node['message']}"}
@@ -203,7 +206,7 @@ def query_rows(status: Row, now_ns: int, is_visible: Callable[[QueryActivity], b
 
 
 def shard_rows(state: MetaState) -> Iterator[Row]:
-    """The rows of ``system.shards``; ``http_addrs``: where clients reach the owners."""
+    """Yield the rows of ``system.shards``. The column ``http_addrs`` lists the HTTP addresses of the owners."""
     addresses = {data.id: data.http_addr for data in state.data_nodes}
     for database, policy, group, shard in lookups.all_shards(state):
         yield {
@@ -220,7 +223,7 @@ def shard_rows(state: MetaState) -> Iterator[Row]:
 
 
 def replica_rows(state: MetaState, stored: StoredShards) -> Iterator[Row]:
-    """The rows of ``system.replicas``; ``stored``: what the data nodes report."""
+    """Yield the rows of ``system.replicas``. ``stored`` holds the shards that the data nodes report."""
     addresses = {data.id: data.tcp_addr for data in state.data_nodes}
     for database, policy, _, shard in lookups.all_shards(state):
         for data_id in (*shard.owners, *(copy.node for copy in shard.incoming)):
@@ -238,7 +241,7 @@ def replica_rows(state: MetaState, stored: StoredShards) -> Iterator[Row]:
 
 
 def backup_rows(state: MetaState) -> Iterator[Row]:
-    """The rows of ``system.backups``: the newest that the cluster took by itself."""
+    """Yield the row of ``system.backups``, which describes the most recent automatic backup, if any."""
     if (run := state.backup) is not None:
         yield {
             "destination": run.destination,
@@ -253,5 +256,5 @@ def backup_rows(state: MetaState) -> Iterator[Row]:
 
 
 def _ago(now_ns: int, age_s: float) -> int:
-    """A time in microseconds since 1970."""
+    """Return the timestamp ``age_s`` seconds before ``now_ns``, in microseconds since 1970."""
     return now_ns // _US_NS - round(age_s * 1e6)

@@ -32,11 +32,11 @@ _WORDS = re.compile(r"[\w -]++(?:\|[\w -]++)++(?=\)|\Z)", re.ASCII)
 
 
 class Pattern(msgspec.Struct, frozen=True):
-    """A regular expression for RE2.
+    """A regular expression in RE2 syntax.
 
-    PostgreSQL returns the longest match, and RE2 the first one that backtracking would find. ``is_unambiguous`` is true
-    if these are known to be equal, as they are for a sequence of greedily repeated single characters, and for a choice
-    of words that precedes all repetitions, if no word is a prefix of another.
+    PostgreSQL returns the longest match, whereas RE2 returns the first match that backtracking would find.
+    ``is_unambiguous`` is true if both matches are known to be equal. This holds for a sequence of greedily repeated
+    single characters, and for an alternation of words that precedes all repetitions, if no word is a prefix of another.
     """
 
     text: str
@@ -77,7 +77,7 @@ def translate_regex(pattern: str, *, ignore_case: bool = False) -> Pattern:
 
 
 def _choice_end(pattern: str, start: int) -> int:
-    """Return the end of the alternatives at ``start`` if they are words of which at most one can match, or else 0."""
+    """Return the end of the alternation at ``start`` if it consists of mutually exclusive words, otherwise 0."""
     words = _WORDS.match(pattern, start)
     if words is None or any(b.startswith(a) for a, b in itertools.pairwise(sorted(words[0].lower().split("|")))):
         return 0

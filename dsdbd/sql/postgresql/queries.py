@@ -235,13 +235,13 @@ class _Select:
                 raise unsupported("grouping sets of numeric values that differ in scale", _VARYING_SCALE)
             self._grouped[expr.sql] = Expr(f"any_value({repeatable(expr)})", expr.type)
             return sort_term(expr)
-        # Without its cheaper forms, DuckDB recognizes the expression wherever it is used.
+        # Drop the cheaper forms, so that DuckDB recognizes the expression wherever it is used.
         self._grouped[expr.sql] = Expr(expr.sql, expr.type, expr.literal)
         return sort_term(expr) if index is None or expr.type == INTERVAL else str(index + 1)
 
     def _sort_term(self, node: Node) -> str:
         index = self._position(node, prefer_input=False)
-        if names(node.get("CollateClause", {}).get("collname", ()))[-1:] == ["C"]:  # it has the default order
+        if names(node.get("CollateClause", {}).get("collname", ()))[-1:] == ["C"]:  # "C" is the default sort order
             node = node["CollateClause"]["arg"]
         expr = self._expressions.translate(node) if index is None else self._value(index)
         self._environment.charge(len(expr.sql))

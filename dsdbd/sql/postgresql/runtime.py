@@ -31,14 +31,14 @@ SETTINGS = {
     # These optimizers merge time + '1 month' with time + '30 days', because the two intervals compare as equal.
     "disabled_optimizers": "common_subexpressions,common_aggregate,common_subplan",
 }
-"""These also apply to statements about the catalogs, which are not translated."""
+"""The DuckDB settings of the dialect. They also apply to catalog queries, which are not translated."""
 _MONTH_DAYS, _DAY_S = 30, 86_400
 _WORD = re.compile(r"[^\W_]++")
 _ARROW_TYPES = {"VARCHAR": pa.string(), "VARCHAR[]": pa.list_(pa.string()), "INTERVAL": pa.month_day_nano_interval()}
 
 
 class Function(msgspec.Struct, frozen=True):
-    """A function of Arrow arrays that handles NULL itself: it returns NULL if any argument is NULL."""
+    """A scalar function that is applied to Arrow arrays row by row. It returns NULL if any argument is NULL."""
 
     name: str
     parameters: tuple[str, ...]
@@ -57,7 +57,7 @@ class Function(msgspec.Struct, frozen=True):
 
 
 def _truncated(dividend: int, divisor: int) -> tuple[int, int]:
-    """Divide as C does."""
+    """Return the quotient and remainder, truncating toward zero as C does."""
     quotient = abs(dividend) // divisor * (1 if dividend > 0 else -1)
     return quotient, dividend - quotient * divisor
 

@@ -31,7 +31,7 @@ class Query(msgspec.Struct, frozen=True):
 
 
 class Namespace:
-    """Columns in order and by name."""
+    """An ordered list of columns that can also be searched by name."""
 
     def __init__(self, columns: Sequence[Column] = ()) -> None:
         self.columns: list[Column] = []
@@ -39,7 +39,7 @@ class Namespace:
         self.extend(columns)
 
     def extend(self, columns: Sequence[Column]) -> None:
-        """Add columns."""
+        """Append columns and index them by name."""
         self.columns += columns
         for column in columns:
             self._by_name[truncated(column.name)].append(column)
@@ -59,11 +59,11 @@ class Scope:
         self.parent = parent
         self.columns = Namespace()
         self.relations: dict[tuple[str, ...], Namespace | None] = {}
-        """By qualifier; None if the qualifier is ambiguous."""
+        """The columns of each FROM item by qualifier, or None if the qualifier is ambiguous."""
         self.common_tables: dict[str, Query] = {}
-        """The ``sql`` of each query is the name of the common table expression in DuckDB."""
+        """The common table expressions by name. The ``sql`` of each query is its name in DuckDB."""
         self.undefined_tables: set[str] = set()
-        """The names of WITH RECURSIVE, which are visible before their definitions."""
+        """The names declared by WITH RECURSIVE, which are visible before their definitions."""
         self.windows: dict[str, Node] = {}
         self.group_keys: dict[str, Expr] = {}
         """The replacement for each GROUP BY expression outside of aggregates."""
@@ -83,7 +83,7 @@ class Scope:
         self.columns.extend(columns)
 
     def grouped(self, expr: Expr) -> Expr:
-        """Return the form in which DuckDB recognizes an expression as a GROUP BY key, if it is one."""
+        """Return the matching GROUP BY key in the form that DuckDB recognizes, or ``expr`` if no key matches."""
         key = self.group_keys.get(expr.sql)
         return expr if key is None or self.aggregate_depth or key.type != expr.type else key
 

@@ -25,10 +25,10 @@ class Overload(msgspec.Struct, frozen=True):
 
 
 class Signatures:
-    """Overloads by name.
+    """A table of function and operator overloads by name.
 
-    If one overload of a PostgreSQL function is defined, every overload that PostgreSQL could prefer to it must be
-    defined too, if only as ``rejected``. Otherwise arguments would be cast to types that PostgreSQL does not use.
+    If one overload of a PostgreSQL function is defined, every overload that PostgreSQL could prefer to it must also be
+    defined, at least as ``rejected``. Otherwise arguments would be cast to types that PostgreSQL does not use.
     """
 
     def __init__(self) -> None:
@@ -84,7 +84,7 @@ def literal(argument: Expr, what: str) -> str:
 
 
 def _choose(overloads: Sequence[Overload], given: Sequence[str], is_operator: bool) -> Overload | None:
-    """Follow the chapter "Type Conversion" of the PostgreSQL manual."""
+    """Choose an overload as in the "Type Conversion" chapter of the PostgreSQL manual, or return None."""
     known = {name for name in given if name != UNKNOWN.name}
     assumed = tuple(known) * len(given) if len(known) == 1 else ()
     left = [

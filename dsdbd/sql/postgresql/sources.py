@@ -1,7 +1,7 @@
 """Translates FROM clauses.
 
-Every item gets a unique alias and every column reference is qualified, so DuckDB does not resolve any name by its own
-rules, which ignore case and prefer aliases in other places than PostgreSQL's.
+Every item gets a unique alias and every column reference is qualified, so DuckDB never applies its own name resolution
+rules. Those rules ignore case, and prefer aliases in different clauses than PostgreSQL does.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ def is_catalog_relation(path: tuple[str, ...]) -> bool:
 
 
 def translate_source(environment: Environment, node: Node, scope: Scope, lateral: Scope) -> Source:
-    """Translate a FROM item. ``scope`` does not have the preceding items, and ``lateral`` does."""
+    """Translate a FROM item. The preceding FROM items are visible in ``lateral`` but not in ``scope``."""
     kind, fields = unwrap(node)
     if kind == "RangeVar":
         source = _table(environment, fields, scope)
@@ -65,7 +65,7 @@ def translate_source(environment: Environment, node: Node, scope: Scope, lateral
 
 
 def renamed(columns: Sequence[Column], aliases: Sequence[str]) -> list[Column]:
-    """Return columns of which the first ones have new names."""
+    """Return ``columns`` with the leading columns renamed to ``aliases``."""
     if len(aliases) > len(columns):
         raise invalid(f"{len(aliases)} column aliases are specified for {len(columns)} columns")
     return [

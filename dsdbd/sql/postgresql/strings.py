@@ -25,7 +25,7 @@ _FORMAT_PART = re.compile(r"%%|%(?:[1-9]\d?\$)?[sIL]|%.?|[^%]++", re.DOTALL)
 
 
 def define_strings(table: Signatures) -> None:
-    """Add the signatures of this module to a table."""
+    """Register the string and pattern matching functions in a signature table."""
     _define_patterns(table)
     define = table.define
     define("length char_length character_length(text) int4", "CAST(length({0}) AS INTEGER)")

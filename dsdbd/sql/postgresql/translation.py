@@ -1,4 +1,4 @@
-"""The entry point: translates one PostgreSQL statement into a DuckDB statement."""
+"""Translates one PostgreSQL statement into a DuckDB statement. This is the dialect's entry point."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Translation(msgspec.Struct, frozen=True):
     names: tuple[str, ...]
     types: tuple[Type, ...]
     parameters: tuple[Any, ...]
-    """Arrow types."""
+    """The Arrow type of each parameter."""
 
     def schema(self, duckdb_schema: Any) -> Any:
         """Return the Arrow schema of the result for the client, given the schema that DuckDB returns."""
@@ -41,7 +41,7 @@ class Translation(msgspec.Struct, frozen=True):
 
 
 def converted(batch: Any, schema: Any) -> Any:
-    """Return a batch from DuckDB with the types of ``Translation.schema``. DuckDB loses the type of a constant NULL."""
+    """Cast a batch from DuckDB to ``Translation.schema``, because DuckDB loses the type of a constant NULL."""
     columns = [
         pa.nulls(len(column), kind) if column.null_count == len(column) else column.cast(kind)
         for column, kind in zip(batch.columns, schema.types, strict=True)

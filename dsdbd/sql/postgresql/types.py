@@ -14,7 +14,7 @@ from dsdbd.sql.postgresql.errors import unsupported
 INTEGERS = ("int2", "int4", "int8")
 FLOATS = ("float4", "float8")
 NUMBERS = (*INTEGERS, "numeric", *FLOATS)
-"""Each of these types is implicitly cast to the types after it; the same applies to ``MOMENTS``."""
+"""Each numeric type can be cast implicitly to the types after it. ``MOMENTS`` is ordered in the same way."""
 MOMENTS = ("date", "timestamp", "timestamptz")
 STRINGS = ("text", "varchar", "name")
 MAX_FIXED_SCALE = 20
@@ -152,7 +152,7 @@ NULL = Expr("NULL", UNKNOWN)
 
 
 def quote(value: str) -> str:
-    """Return a string constant."""
+    """Return ``value`` as a SQL string literal."""
     return "'" + value.replace("'", "''") + "'"
 
 
@@ -184,7 +184,7 @@ def render(template: str, *arguments: Expr) -> str:
 
 
 def repeatable(expr: Expr) -> Expr:
-    """Return an expression that the caller is going to evaluate several times."""
+    """Return ``expr`` if it is safe to evaluate several times. Raises SqlError if it is volatile."""
     if expr.is_volatile:
         raise unsupported("random() in this position", "Compute it in a subquery.")
     return expr

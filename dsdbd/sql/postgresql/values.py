@@ -18,7 +18,7 @@ from dsdbd.sql.postgresql.types import FLOATS, INTEGERS
 CONTEXT: contextvars.ContextVar[Context] = contextvars.ContextVar("literal context")
 """The time zone and date style of the session whose statement is being translated."""
 INTERVALS: contextvars.ContextVar[dict[int, dict[str, int]]] = contextvars.ContextVar("interval constants")
-"""The numbered spellings of the statement's interval constants, by their length in microseconds."""
+"""A variant number for each spelling of an interval constant, grouped by length in microseconds."""
 _SPACE = " \t\n\r\f\v"
 _INTEGER = re.compile(r"[+-]?[0-9]++")
 _NUMBER = re.compile(r"(?i)[+-]?(?:(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:e[+-]?[0-9]{1,9})?|inf|infinity|nan)")

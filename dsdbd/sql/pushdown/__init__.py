@@ -1,1 +1,1 @@
-"""The statement forms whose aggregates or row limits can be evaluated by the shard owners."""
+"""Recognizes statements whose aggregates or row limits can be pushed down to the shard owners."""

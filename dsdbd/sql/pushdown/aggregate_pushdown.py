@@ -29,11 +29,11 @@ if TYPE_CHECKING:
     from dsdbd.sql.tables.table import Column
 
 _PREFIX = "partial:"
-"""Starts the names of the columns that ``parts`` has in addition to the measurement's."""
+"""The name prefix of the columns that the ``parts`` table adds to the measurement's columns."""
 BUCKET = _PREFIX + "bucket"
 """The column that replaces ``time`` in time steps: any timestamp within the row's time bucket."""
 ROWS = _PREFIX + "rows"
-"""The column with the number of rows that a row summarizes."""
+"""The column that holds the number of source rows in each partial result."""
 _COUNT = "(CAST(coalesce(sum({n}), 0) AS BIGINT))"
 _AVERAGE = "(CAST(sum({sum}) AS DOUBLE) / CAST(nullif(sum({n}), 0) AS DOUBLE))"
 _AGGREGATES = {
@@ -44,7 +44,7 @@ _AGGREGATES = {
     "min": ("min", "(min({low}))"),
     "sum": ("mean", "(sum({sum}))"),  # only the state of a mean reports an integer overflow
 }
-"""By SQL function: the function that the owners run, and the expression that merges its states."""
+"""For each SQL aggregate, the function that the shard owners run and the expression that merges its states."""
 STATES = {"count": ("n",), "max": ("high",), "mean": ("sum", "n"), "min": ("low",)}
 _NUMBER_TYPES = (FieldType.FLOAT.value, FieldType.INTEGER.value)
 
@@ -57,10 +57,10 @@ class PushedCall(msgspec.Struct, frozen=True):
 
 
 class PartialAggregates(msgspec.Struct, frozen=True):
-    """Describes a table of partial results.
+    """Describes a table of partial aggregates.
 
-    ``columns``: the measurement's columns that the SELECT names outside of aggregates.
-    ``interval_ns``: the length of the time buckets, or 0. ``zones``: the time zones that the time steps depend on.
+    ``columns`` lists the measurement's columns that the SELECT references outside aggregates. ``interval_ns`` is the
+    length of the time buckets, or 0. ``zones`` holds the time zones that the time bucket expressions depend on.
     """
 
     columns: tuple[Column, ...]
@@ -70,9 +70,9 @@ class PartialAggregates(msgspec.Struct, frozen=True):
 
 
 class AggregatePushdown(msgspec.Struct, frozen=True):
-    """A SELECT that can read partial results instead of the table at the byte ``table_start``.
+    """A SELECT that can read partial aggregates instead of the table at byte offset ``table_start``.
 
-    ``edits`` rewrite its expressions.
+    ``edits`` rewrite the SELECT's expressions accordingly.
     """
 
     table_start: int
@@ -85,7 +85,7 @@ class _Unsupported(Exception):
 
 
 def state_column(position: int, state: str) -> str:
-    """Return the name of the column with a state of the call at a position."""
+    """Return the name of the column that holds ``state`` for the aggregate call at ``position``."""
     return f"{_PREFIX}{position}:{state}"
 
 
@@ -197,7 +197,7 @@ class _Rewriter:
         raise _Unsupported
 
     def _visit(self, expressions: Iterable[Node | None], clause: str) -> None:
-        """Check the expressions of a clause: ``select``, ``where``, ``group``, or ``result`` for those after these."""
+        """Check the expressions of a clause: ``select``, ``where``, ``group``, or ``result`` for later clauses."""
         left = [one for one in expressions if one]
         while left:
             node = left.pop()
@@ -210,7 +210,7 @@ class _Rewriter:
                 left += operands
 
     def _reference(self, node: Node, clause: str) -> None:
-        """Check a name. ``parts`` has the same column, so DuckDB chooses between column and alias as before."""
+        """Check a column reference. ``parts`` has the same column, so DuckDB resolves the name as before."""
         select, column = self._select, self._select.column(node)
         if column is None:
             if select.is_whole_row(node) or not (select.is_alias(node) or select.is_clock(node)):
@@ -251,7 +251,7 @@ class _Rewriter:
         return template.format_map({state: quoted(state_column(position, state)) for state in STATES[function]})
 
     def _time_step(self, node: Node, clause: str) -> bool:
-        """Rewrite an expression if it is a time step, and return whether it is one."""
+        """Rewrite an expression if it buckets the time column, and return True if it does."""
         step = time_step(node, self._time_zone)
         column = None if step is None else self._select.column(step.column)
         if step is None or column is None or column.role.role != "time":

@@ -1,4 +1,4 @@
-"""AggregateTable: the partial aggregates that shard owners compute, as a table for DuckDB."""
+"""Exposes the partial aggregates that shard owners compute as a DuckDB table."""
 
 from __future__ import annotations
 
@@ -24,7 +24,11 @@ _TIME = Column(BUCKET, TableColumn("time"), TIMESTAMP, None)
 
 
 class _PartColumn(NamedTuple):
-    """``source``: the column of a single point that it derives from. ``state``: empty for the source itself."""
+    """A column of the partial aggregate table.
+
+    ``source`` is the measurement column that it derives from. ``state`` names the aggregate state, and is empty for the
+    source column itself.
+    """
 
     name: str
     source: Column
@@ -33,7 +37,7 @@ class _PartColumn(NamedTuple):
 
 
 def _columns(parts: PartialAggregates) -> dict[str, _PartColumn]:
-    """Return the columns by their names in the Arrow schema, which are those that MeasurementTable uses."""
+    """Return the columns keyed by their Arrow schema names, which follow the scheme of MeasurementTable."""
     columns = [_PartColumn(column.name, column) for column in parts.columns]
     columns += [_PartColumn(BUCKET, _TIME, "bucket"), _PartColumn(ROWS, _TIME, "n")]
     for position, call in enumerate(parts.calls):
@@ -49,10 +53,10 @@ def view_columns(parts: PartialAggregates) -> dict[str, str]:
 
 
 class AggregateTable(ScannedDataset):
-    """Has one row for each time bucket and each combination of the tags that DuckDB reads.
+    """A table with one row of partial aggregates per time bucket and combination of the tags that DuckDB reads.
 
-    If the owners cannot return exact partial results, it has one row for each point instead, which summarizes only
-    that point. The rewritten statement returns the same result in both cases, so it never has to be restarted.
+    If the shard owners cannot return exact partial results, the table has one row per point instead. The rewritten
+    statement returns the same result in both cases, so it never has to be restarted.
     """
 
     def __init__(

@@ -29,9 +29,9 @@ _BOUNDS = {
 
 
 class LimitPushdown(msgspec.Struct, frozen=True):
-    """``count`` rows of each series are enough, if a scan receives exactly these conditions.
+    """A limit of ``count`` rows per series, valid only if the scan receives exactly the given conditions.
 
-    ``bounds``: ``low`` if the statement has an earliest time, and ``high`` if it has a latest time.
+    ``bounds`` contains ``low`` if the statement has a lower time bound, and ``high`` if it has an upper time bound.
     """
 
     count: int
@@ -40,7 +40,7 @@ class LimitPushdown(msgspec.Struct, frozen=True):
     bounds: frozenset[str]
 
     def apply(self, plan: SelectPlan) -> SelectPlan:
-        """Return the plan with the limit, or unchanged if DuckDB kept a condition to evaluate it itself."""
+        """Return the plan with the limit applied, or unchanged if DuckDB did not push down every condition."""
         (measurement,) = plan.sources[0].measurements
         predicate = predicate_from_wire(measurement.predicate)
         tags = frozenset(predicate.parts) if isinstance(predicate, AllOf) else frozenset((predicate,))
@@ -80,7 +80,7 @@ def find_limit(tree: Any, tables: Mapping[int, Sequence[Column]]) -> LimitPushdo
 
 
 def _is_plain_star(item: Node) -> bool:
-    """Return True for ``*``, with EXCLUDE at most: REPLACE, RENAME and COLUMNS can change what ``time`` means."""
+    """Return True for ``*`` with at most EXCLUDE. REPLACE, RENAME and COLUMNS can change what ``time`` means."""
     return item["class"] == "STAR" and not any(
         item[key] for key in ("alias", "columns", "expr", "rename_list", "replace_list")
     )
@@ -99,13 +99,13 @@ def _check_scalar(select: TableSelect, expression: Node, *, may_read_columns: bo
 
 
 def _role(select: TableSelect, node: Node) -> str:
-    """Return the role of the column that an expression certainly is, or an empty string."""
+    """Return the role of the column that an expression unambiguously refers to, or an empty string."""
     column = select.column(node)
     return "" if column is None or select.is_alias(node) else column.role.role
 
 
 def _row_count(select: TableSelect) -> tuple[int, bool]:
-    """Return the number of rows that are needed of each series, and whether they are the newest."""
+    """Return the number of rows needed per series, and whether the newest rows are needed."""
     modifiers = {one["type"]: one for one in select.node["modifiers"]}
     if "ORDER_MODIFIER" not in modifiers or len(modifiers) != len(select.node["modifiers"]):
         raise _Unsupported
@@ -128,7 +128,7 @@ def _row_count(select: TableSelect) -> tuple[int, bool]:
 
 
 def _conditions(select: TableSelect) -> tuple[frozenset[TagPredicate], frozenset[str]]:
-    """Return the tag conditions and the time bounds of a WHERE clause that has nothing else."""
+    """Return the tag conditions and time bounds of the WHERE clause. Raises _Unsupported for other conditions."""
     tags: set[TagPredicate] = set()
     bounds: list[str] = []
     left = [select.node["where_clause"]] if select.node["where_clause"] else []

@@ -1,4 +1,4 @@
-"""Shared by the pushdown rules: a SELECT from one table, its column references and deterministic expressions. Pure."""
+"""Helpers for the pushdown rules that analyse a single-table SELECT and its expressions. Pure."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _OPERATORS = frozenset(
     ("COMPARE_IN", "COMPARE_NOT_IN", "OPERATOR_COALESCE", "OPERATOR_IS_NOT_NULL", "OPERATOR_IS_NULL", "OPERATOR_NOT")
 )
 _CLOCK_KEYWORDS = frozenset(("current_date", "current_timestamp", "localtimestamp"))
-"""The parser reports these as column references."""
+"""Keywords for the current date or time, which the parser reports as column references."""
 
 
 def plain_call(node: Node) -> tuple[str, list[Node]] | None:
@@ -84,7 +84,10 @@ class TableSelect:
 
     @staticmethod
     def of(node: Node, tables: Mapping[int, Sequence[Column]]) -> TableSelect | None:
-        """Return the SELECT if it has this form. ``tables``: the columns of each measurement, by its position."""
+        """Return a TableSelect for ``node``, or None if the node is not a plain SELECT from one measurement.
+
+        ``tables`` maps the offset of each measurement name in the statement to the measurement's columns.
+        """
         if node["type"] != "SELECT_NODE" or node["sample"] or node["qualify"]:
             return None
         table = node["from_table"]

@@ -20,11 +20,11 @@ from dsdbd.sql.statements.statement import folded
 
 _DAY_S = 86_400
 _ZONE_STEP_S = 900
-"""Today's UTC offsets, and the times at which they change, are multiples of this. Some historical ones are not."""
+"""Current UTC offsets and their transition times are multiples of this step. Some historical ones are not."""
 _MAX_CONVERSIONS = 4
 _MAX_SHIFT_S = 31 * _DAY_S
 _MAX_DISTANCE_S = _MAX_CONVERSIONS * _MAX_SHIFT_S + 2 * _DAY_S
-"""The maximum distance between ``time`` and a moment."""
+"""The maximum distance between ``time`` and a timestamp derived from it by shifts and zone conversions."""
 _MAX_EXACT_EPOCH_S = 2**32
 """Further from 1970, ``extract(epoch …)`` can round the last microsecond of a bucket up into the next bucket."""
 _FIRST_ALIGNED_YEAR = 1980
@@ -62,7 +62,7 @@ class TimeStep(msgspec.Struct, frozen=True):
 
 
 def time_step(node: Node, session_zone: str) -> TimeStep | None:
-    """Return the step of an expression, or None if it does not have one of the known forms."""
+    """Return the time bucketing that an expression performs, or None if its form is not recognized."""
     step = _truncation(node, session_zone)
     if step is None:
         return None
@@ -71,7 +71,7 @@ def time_step(node: Node, session_zone: str) -> TimeStep | None:
 
 
 def steps_are_exact(zones: Collection[str], first_ns: int, last_ns: int) -> bool:
-    """Return True if steps in these time zones are constant within each bucket of a time range."""
+    """Return True if time bucket expressions in these zones are constant within each bucket of a time range."""
     first_s, last_s = first_ns // SECOND_NS - _MAX_DISTANCE_S, last_ns // SECOND_NS + _MAX_DISTANCE_S
     if max(-first_s, last_s) > _MAX_EXACT_EPOCH_S:
         return False
@@ -115,7 +115,10 @@ def _floor(quotient: Node) -> TimeStep | None:
 
 
 def _step_of(moment: Node, seconds: int, *zones: str) -> TimeStep | None:
-    """Return the step of a moment that is truncated to multiples of ``seconds``; None if ``seconds`` is 0."""
+    """Return the TimeStep for truncating ``moment`` to multiples of ``seconds``.
+
+    Return None if ``seconds`` is 0, or if ``moment`` is not a column with supported casts, zone conversions and shifts.
+    """
     for _ in range(_MAX_CONVERSIONS + 1 if seconds else 0):
         if moment["class"] == "COLUMN_REF":
             return TimeStep(seconds, moment, frozenset(zones))

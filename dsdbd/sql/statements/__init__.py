@@ -1,1 +1,1 @@
-"""What a statement says, from the tree of DuckDB's parser: names, parameters, and what need not be read. Pure."""
+"""Analyses and rewrites statements based on DuckDB's syntax tree: tokens, names and parameters. Pure."""

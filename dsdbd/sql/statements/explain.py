@@ -14,10 +14,10 @@ _OPTIONS = frozenset(
 
 
 def split_explain(text: str) -> tuple[str, str]:
-    """Return EXPLAIN with its options, or an empty string, and the query at its original position in the text.
+    """Split a statement into its EXPLAIN prefix, which may be empty, and the query, padded to keep its offsets.
 
-    The first string is rebuilt from plain words, and only the second is parsed and checked. A statement therefore
-    cannot hide anything in a part that this tokenizer and DuckDB would read differently.
+    The prefix is rebuilt from plain words, and only the query is parsed and checked. A statement therefore cannot hide
+    anything in a part that this tokenizer and DuckDB would read differently.
     """
     head: list[Token] = []
     with contextlib.suppress(Unterminated):

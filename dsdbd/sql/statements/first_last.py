@@ -23,7 +23,10 @@ def has_unordered_call(statement: Statement) -> bool:
 
 
 def may_need_order(statement: Statement) -> bool:
-    """Return whether ``order_by_time`` may have edits. The parser renames the functions if they have a window."""
+    """Return True if the statement may call ``first`` or ``last``.
+
+    With an OVER clause, the parser reports these functions as ``first_value`` and ``last_value``.
+    """
     return not statement.functions.isdisjoint((*ORDERED, "first_value", "last_value"))
 
 
@@ -80,7 +83,7 @@ def _own_expressions(select: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
 
 def _time_of(table: Mapping[str, Any], call: Mapping[str, Any], source: Source, columns: Mapping[int, str]) -> str:
     if table["type"] == "PIVOT":
-        return "time"  # it does not accept qualified columns
+        return "time"  # PIVOT does not accept qualified columns
     if table["type"] == "BASE_TABLE" and not table["column_name_alias"]:
         return f"{quoted(table['alias'] or table['table_name'])}.{quoted(columns.get(table['query_location'], 'time'))}"
     if table["type"] == "SUBQUERY":

@@ -25,7 +25,7 @@ from dsdbd.sql.statements.statement import nodes
 
 Node: TypeAlias = dict[str, Any]
 FRACTION = "dsdb_probe_fraction"
-"""The marker that is coalesced with the result of each function that only DuckDB evaluates to an integer."""
+"""The marker that is coalesced with function results that are integers in DuckDB but not in PostgreSQL."""
 _MARKER = re.compile(r"\$(dsdb_probe_\w++)")
 _ARITHMETIC = frozenset(("+", "-", "*", "/", "//", "%"))
 _INEQUALITIES = frozenset(
@@ -69,12 +69,15 @@ def parameter_names(tree: object) -> list[str]:
 
 
 def substitute(probe_text: str, expressions: Mapping[str, str]) -> str:
-    """Return the text of a probe with some markers replaced by expressions."""
+    """Return the text of a probe statement with the given markers replaced by expressions."""
     return _MARKER.sub(lambda marker: expressions.get(marker[1], marker[0]), probe_text)
 
 
 class Probe:
-    """The rewritten syntax ``tree`` of a statement, and the ``uses`` of parameters by marker."""
+    """A statement rewritten for parameter type inference.
+
+    ``tree`` is the rewritten syntax tree, and ``uses`` maps each marker to the parameter use that it replaces.
+    """
 
     def __init__(self, tree: object) -> None:
         self.tree = msgspec.json.decode(msgspec.json.encode(tree))
@@ -133,7 +136,7 @@ class Probe:
         self._peers.setdefault(id(item), (item, {}))[1][marker] = None
 
     def _check_comparisons(self, places: list[_Place]) -> None:
-        """Replace the inequalities whose operands depend on a type that has to be chosen."""
+        """Replace the inequalities whose operands depend on a parameter type that has not been chosen yet."""
         dependent = set(self._witnesses)
         joins = (
             place.node for place in places if isinstance(place.node, dict) and place.node.get("ref_type") == "ASOF"
@@ -150,7 +153,7 @@ class Probe:
                 dependent.add(id(container))
 
     def _wrap(self, fractional: list[Node]) -> None:
-        """Add the expressions that surround nodes. This comes last, because it moves the nodes."""
+        """Wrap nodes in their CASE and COALESCE expressions. Call this last, because it moves the nodes."""
         for node, marker in self._witnesses.values():
             condition = {"class": "CAST", "type": "OPERATOR_CAST", "child": _marker(marker), "type_expr": _BOOLEAN}
             checks = [{"when_expr": condition, "then_expr": dict(node)}]
@@ -163,12 +166,12 @@ class Probe:
 
 
 class _Place(NamedTuple):
-    """An object or a list in the syntax tree."""
+    """An object or list in the syntax tree, with its location in the tree."""
 
     node: Any
     container: Any
     parent: Node
-    """The expression of which the node is an operand; empty for none."""
+    """The expression that has the node as an operand, or an empty dict if there is none."""
     position: tuple[object, ...]
     """The keys that lead from the parent, or else from the container, to the node."""
     query: int

@@ -1,4 +1,4 @@
-"""Source: the text of a statement, for finding the extent of a name at one of the parser's byte offsets. Pure."""
+"""Finds tokens and names in a statement's text, given the byte offsets that DuckDB's parser reports. Pure."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _BEFORE_TABLE = frozenset(("desc", "describe", "show", "summarize", "table"))
 
 
 class Source:
-    """Tokenizes a copy of the text in which every byte is one character, so that all offsets are byte offsets."""
+    """The text of a statement, tokenized with one character per byte so that all offsets are byte offsets."""
 
     def __init__(self, text: str) -> None:
         self._data = text.encode()
@@ -49,7 +49,7 @@ class Source:
             yield TableName(tuple(path), start)
 
     def position(self, offset: int) -> int:
-        """Return the character number of a byte offset, from 1, or 0 if the offset is unknown."""
+        """Convert a byte offset to a 1-based character position, or return 0 if the offset is unknown."""
         return len(self._data[:offset].decode()) + 1 if offset < len(self._data) else 0
 
     def replace(self, name: TableName, text: str) -> list[Edit]:

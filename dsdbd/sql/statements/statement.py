@@ -1,4 +1,4 @@
-"""A statement as DuckDB's parser reads it: the tables and columns it names, and the places where they stand."""
+"""Extracts table and column references from DuckDB's syntax tree, and applies edits to statement text."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ class TableName(msgspec.Struct, frozen=True):
     path: tuple[str, ...]
     start: int
     may_be_setting: bool = False
-    """Whether it is the argument of SHOW, which can be a table or a setting."""
+    """Whether the name is the argument of SHOW, which can be a table or a setting."""
 
 
 class Edit(msgspec.Struct, frozen=True):
-    """Other text for some bytes of a statement."""
+    """Replacement text for a byte range of a statement."""
 
     start: int
     length: int
@@ -45,7 +45,7 @@ class Statement(msgspec.Struct, frozen=True):
 
 
 def read_statement(tree: object) -> Statement:
-    """Return what a statement references, given DuckDB's JSON of it."""
+    """Return the tables, columns and functions that a statement references, given DuckDB's JSON syntax tree."""
     columns: set[str] = set()
     functions: set[str] = set()
     qualified: list[TableName] = []
@@ -111,7 +111,7 @@ def quoted(name: str) -> str:
 
 
 def nodes(tree: object) -> Iterator[dict[str, Any]]:
-    """Every object of a JSON document; without recursion, because expressions may be thousands deep."""
+    """Yield every object in a JSON document, without recursion, because nesting can be thousands deep."""
     left = [tree]
     while left:
         node = left.pop()
@@ -123,7 +123,7 @@ def nodes(tree: object) -> Iterator[dict[str, Any]]:
 
 
 def edited(text: str, edits: Sequence[Edit]) -> str:
-    """The statement with other text in some places, which do not overlap."""
+    """Return the statement with the edits applied. The edits must not overlap."""
     data, parts, position = text.encode(), [], 0
     for edit in sorted(edits, key=lambda one: one.start):
         parts += [data[position : edit.start], edit.text.encode()]
@@ -132,11 +132,11 @@ def edited(text: str, edits: Sequence[Edit]) -> str:
 
 
 def written_place(text: str, edits: Sequence[Edit], position: int) -> int:
-    """The character of the statement as written for one of the edited statement; both count from 1."""
+    """Map a 1-based character position in the edited statement back to the original statement."""
     place = len(edited(text, edits)[: position - 1].encode())
     for edit in sorted(edits, key=lambda one: one.start):
         if place <= edit.start:
             break
-        # Within other text it is the begin of that.
+        # A position inside replacement text maps to the start of the edit.
         place = max(place - len(edit.text.encode()) + edit.length, edit.start)
     return len(text.encode()[:place].decode(errors="ignore")) + 1

@@ -1,4 +1,4 @@
-"""The tokens of SQL as PostgreSQL reads it, without spaces and comments. Pure."""
+"""Tokenizes SQL by PostgreSQL's lexical rules, skipping whitespace and comments. Pure."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ _PATTERN = r"""
 TOKEN = re.compile(_PATTERN, re.VERBOSE | re.DOTALL)
 _PLAIN = r"""(?P<plain>(?:[^'"$;/eE-]++|(?<=\w)[eE$]|[eE](?!')|-(?!-)|/(?!\*))++)|"""
 TOKEN_OR_PLAIN = re.compile(_PLAIN + _PATTERN, re.VERBOSE | re.DOTALL)
-"""The same, with all in one piece in which no statement ends, because a text may have a million words."""
+"""Like TOKEN, but skips text that cannot end a statement in one match, which is faster for large input."""
 _COMMENT_EDGE = re.compile(r"/\*|\*/")
 _ESCAPE = re.compile(r"\\(.)|''", re.DOTALL)
 _ESCAPED = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
 
 
 class Unterminated(ValueError):
-    """A string, name or comment without an end. ``what`` it is, and the ``place`` where it begins."""
+    """An unterminated string, quoted identifier or comment. ``place`` is the offset at which it starts."""
 
     def __init__(self, what: str, place: int) -> None:
         super().__init__(f"unterminated {what}")
@@ -36,7 +36,7 @@ class Unterminated(ValueError):
 
 
 class Kind(Enum):
-    """Kinds of tokens."""
+    """The kind of a token. WORD is a keyword or unquoted identifier, and NAME is a quoted identifier."""
 
     WORD = auto()
     NAME = auto()
@@ -46,7 +46,7 @@ class Kind(Enum):
 
 
 class Token(NamedTuple):
-    """``value``: a word in small letters, a name or a string without its quotes. ``start`` and ``end``: its place."""
+    """A token and its offsets. ``value`` is lowercased for a word, and unquoted for a name or string."""
 
     kind: Kind
     value: str
@@ -55,7 +55,7 @@ class Token(NamedTuple):
 
 
 def tokens(text: str, start: int, end: int, pattern: re.Pattern[str] = TOKEN) -> Iterator[Token]:
-    """The tokens of a part of ``text``. Raises Unterminated."""
+    """Yield the tokens of ``text[start:end]``. Raises Unterminated."""
     place = start
     while place < end:
         match = pattern.match(text, place, end)
@@ -89,7 +89,7 @@ def _unescaped(match: re.Match[str]) -> str:
 
 
 def _comment_end(text: str, start: int, end: int) -> int:
-    """The end of a comment, which may have others in it."""
+    """Return the end offset of a block comment, which may contain nested comments."""
     depth = 0
     for edge in _COMMENT_EDGE.finditer(text, start, end):
         depth += 1 if edge[0] == "/*" else -1

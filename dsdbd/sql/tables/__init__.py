@@ -1,1 +1,1 @@
-"""Measurements as tables of DuckDB, and the conditions that DuckDB hands to them."""
+"""Exposes measurements as DuckDB tables, and translates the filters that DuckDB pushes down to them."""

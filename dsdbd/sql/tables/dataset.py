@@ -1,4 +1,4 @@
-"""ScannedDataset: what DuckDB takes for a dataset of pyarrow, while the rows come from a scan of DSDB."""
+"""An adapter that presents a DSDB scan to DuckDB as a pyarrow dataset."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ TIMESTAMP = pa.timestamp("us", "UTC")
 
 
 class Measurement(msgspec.Struct, frozen=True):
-    """A measurement of a database and retention policy."""
+    """Identifies a measurement by database, retention policy and name."""
 
     database: str
     policy: str
@@ -25,9 +25,10 @@ class Measurement(msgspec.Struct, frozen=True):
 
 
 class ScannedDataset(pyarrow.dataset.Dataset):  # type: ignore[misc]
-    """DuckDB asks it for ``schema`` and calls ``scanner`` with the columns and the conditions of a statement.
+    """A dataset that DuckDB scans by calling ``scanner`` with the columns and filter of a statement.
 
-    ``on_failure`` receives every exception of a scan. DuckDB only reports it as a string, with the Python traceback.
+    ``on_failure`` receives every exception raised by a scan, because DuckDB reports the exception only as a string with
+    the Python traceback.
     """
 
     def __init__(self, schema: Any, on_failure: Callable[[Exception], None]) -> None:
@@ -36,11 +37,11 @@ class ScannedDataset(pyarrow.dataset.Dataset):  # type: ignore[misc]
 
     @property
     def schema(self) -> Any:
-        """The Arrow schema, whose names are words that no user chose."""
+        """The Arrow schema. Its column names are generated identifiers, never user input."""
         return self._schema
 
     def scanner(self, columns: Sequence[str] | None = None, filter: Any = None, **_: Any) -> _Scan:  # noqa: A002
-        """What DuckDB reads: some columns of the rows that pass the filter."""
+        """Return a scanner that reads the given columns of the rows that match ``filter``."""
         names = list(self._schema.names) if columns is None else list(columns)
         schema = pa.schema([self._schema.field(name) for name in names])
         return _Scan(schema, self._reporting_failure(names, filter))
@@ -54,23 +55,26 @@ class ScannedDataset(pyarrow.dataset.Dataset):  # type: ignore[misc]
 
     @abstractmethod
     def batches(self, names: list[str], expression: Any) -> Iterator[Any]:
-        """Record batches with these columns, of the rows for which an expression of pyarrow holds; None for all."""
+        """Yield record batches with the named columns of the rows that match a pyarrow expression.
+
+        If ``expression`` is None, all rows match.
+        """
 
 
 class _Scan:
-    """Looks to DuckDB like a scanner of pyarrow."""
+    """Implements the part of pyarrow's Scanner interface that DuckDB uses."""
 
     def __init__(self, projected_schema: Any, batches: Iterator[Any]) -> None:
         self.projected_schema = projected_schema
         self._batches = batches
 
     def to_reader(self) -> Any:
-        """The rows, read while DuckDB uses them."""
+        """Return a record batch reader that fetches rows as DuckDB consumes them."""
         return pa.RecordBatchReader.from_batches(self.projected_schema, self._batches)
 
 
 def scan_plan(measurement: Measurement, found: ScanFilter) -> SelectPlan:
-    """The plan of a scan, as yet without columns."""
+    """Return the query plan for a filtered scan of a measurement. The caller adds the columns."""
     part = MeasurementPlan(measurement.name, predicate_to_wire(found.predicate), found.rows, sorted(found.fields))
     return SelectPlan(
         min_ns=found.min_ns,

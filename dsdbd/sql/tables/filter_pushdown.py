@@ -1,8 +1,8 @@
-"""The conditions that DuckDB hands to a table, as the scan understands them: times, tags, and values of fields.
+"""Translates the filters that DuckDB pushes down into time ranges, tag predicates and field conditions.
 
-DuckDB gives them as an expression of pyarrow, which can be asked for nothing but its text. Its serialized form is a
-record batch: the metadata of the schema list calls, fields and literals in order, and the columns are the literals.
-Whatever is not understood here is left to pyarrow, row by row.
+DuckDB passes a filter as a pyarrow expression, which has no API for inspecting its structure. This module therefore
+decodes its serialized form, a record batch whose schema metadata lists the calls, fields and literals in order, and
+whose columns hold the literals. Conditions that cannot be translated are evaluated by pyarrow on the scanned rows.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ _TOKEN = re.compile(r"^(call|field_ref|literal|options|end): '([^']*)'$")
 
 
 class TableColumn(msgspec.Struct, frozen=True):
-    """A column of a table by its role: ``time``, ``time_ns``, ``tag``, ``field``, or ``typed`` for one type of a field.
+    """The role of a table column: ``time``, ``time_ns``, ``tag``, ``field``, or ``typed`` (one type of a field).
 
-    ``key``: of a tag or field. ``type``: the Arrow type of a field.
+    ``key`` is the tag or field key, and ``type`` is the Arrow type of a field.
     """
 
     role: str
@@ -39,9 +39,10 @@ class TableColumn(msgspec.Struct, frozen=True):
 
 
 class ScanFilter(msgspec.Struct, frozen=True):
-    """What a scan can leave out. ``is_exact``: rows that it gives need not be tested again.
+    """The conditions that a scan applies itself.
 
-    ``rows``: a condition on fields, which are named in ``fields``; None for all rows.
+    ``rows`` is a condition on the fields listed in ``fields``, or None to select all rows. If ``is_exact`` is true, the
+    scanned rows need no further filtering.
     """
 
     min_ns: int = MIN_TIME_NS
@@ -53,7 +54,7 @@ class ScanFilter(msgspec.Struct, frozen=True):
 
 
 class _Call(msgspec.Struct, frozen=True):
-    """A call; its options are a last argument."""
+    """A function call in a pyarrow expression. The call's options, if any, are its last argument."""
 
     name: str
     args: list[Any]
@@ -72,7 +73,10 @@ _NOT_UNDERSTOOD = ScanFilter(is_exact=False)
 
 
 def scan_filter(expression: Any, columns: Mapping[str, TableColumn]) -> ScanFilter:
-    """The filter of a scan for a pyarrow expression, or for None; ``columns`` by names that are words."""
+    """Translate a pyarrow expression, which may be None, into a scan filter.
+
+    ``columns`` is keyed by the generated column names of the Arrow schema.
+    """
     if expression is None:
         return ScanFilter()
     try:
@@ -93,7 +97,7 @@ def scan_filter(expression: Any, columns: Mapping[str, TableColumn]) -> ScanFilt
 
 
 def _decode(expression: Any) -> Any:
-    """The tree of an expression. Raises ValueError, IndexError, KeyError and pyarrow's errors."""
+    """Decode a pyarrow expression into a tree. Raises ValueError, IndexError, KeyError or a pyarrow error."""
     with pa.ipc.open_file(expression.__reduce__()[1][0]) as reader:
         literals = reader.get_batch(0)
     text = literals.schema.to_string(show_field_metadata=False, show_schema_metadata=True, truncate_metadata=False)
@@ -118,7 +122,7 @@ def _decode(expression: Any) -> Any:
 
 
 def _completed(call: _Call) -> _Call:
-    """Return a call with its depth. DuckDB nests a chain of AND or OR, which becomes one call here."""
+    """Return the call with its depth computed, and with nested chains of AND or OR flattened."""
     args: list[Any] = []
     depth = 1
     for arg in call.args:
@@ -130,7 +134,7 @@ def _completed(call: _Call) -> _Call:
 
 
 def _joined(operator: str, operands: Sequence[Expr]) -> Expr:
-    """Return a balanced tree of one or more operands."""
+    """Combine one or more operands with a binary operator into a balanced expression tree."""
     middle = len(operands) // 2
     if not middle:
         return operands[0]
@@ -153,7 +157,7 @@ def _condition(tree: Any, columns: Mapping[str, TableColumn]) -> ScanFilter:
 
 
 def _compared(tree: Any, columns: Mapping[str, TableColumn]) -> tuple[TableColumn, str, Any] | None:
-    """A comparison of a column with a constant: the column, the operator and an Arrow scalar."""
+    """Return the column, operator and Arrow scalar if ``tree`` compares a column with a constant, or None."""
     match tree:
         case _Call(name, [_Field(field), _Literal(value)]) if name in _COMPARISONS and value.is_valid:
             return columns[field], _COMPARISONS[name], value
@@ -165,7 +169,7 @@ def _on_time(tree: Any, columns: Mapping[str, TableColumn]) -> ScanFilter | None
     if found is None or found[0].role not in ("time", "time_ns") or found[1] == "!=":
         return None
     column, operator, value = found
-    # A microsecond holds a thousand of the times that are stored.
+    # Stored timestamps have nanosecond precision, so one microsecond covers 1,000 of them.
     unit = MICROSECOND_NS if column.role == "time" else 1
     if column.role == "time" and (not pa.types.is_timestamp(value.type) or value.type.unit != "us"):
         return None
@@ -183,7 +187,10 @@ def _on_time(tree: Any, columns: Mapping[str, TableColumn]) -> ScanFilter | None
 
 
 def _on_tags(tree: Any, columns: Mapping[str, TableColumn]) -> TagPredicate | None:
-    """A condition on tags alone; None for any other. A series without the tag has NULL there, and no empty text."""
+    """Translate a condition that involves only tags, or return None for any other condition.
+
+    In SQL a missing tag is NULL, whereas tag predicates represent it as an empty string.
+    """
     match tree:
         case _Call("and_kleene" | "or_kleene" as name, args):
             parts = [_on_tags(arg, columns) for arg in args]
@@ -219,7 +226,7 @@ def _on_tags(tree: Any, columns: Mapping[str, TableColumn]) -> TagPredicate | No
 
 
 def _on_fields(tree: Any, columns: Mapping[str, TableColumn]) -> tuple[Expr, frozenset[str]] | None:
-    """A condition on numbers in fields; None for any other."""
+    """Translate a numeric condition on fields and return it with the field keys, or return None."""
     match tree:
         case _Call(name, args) if name in _CONNECTIVES:
             parts = [part for arg in args if (part := _on_fields(arg, columns)) is not None]

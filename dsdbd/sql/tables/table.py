@@ -1,4 +1,4 @@
-"""MeasurementTable: a measurement as DuckDB sees it, a dataset of pyarrow whose scanner is DSDB's own scan."""
+"""Exposes a measurement to DuckDB as a pyarrow dataset that is backed by a DSDB scan."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ ReadRows: TypeAlias = Callable[[SelectPlan], Iterator[Any]]
 
 
 class Column(msgspec.Struct, frozen=True):
-    """A column of a table: its name for users, and what it is. Its name for DuckDB is its number."""
+    """A table column with its user-visible name, role and type. The Arrow schema names it by its position."""
 
     name: str
     role: TableColumn
@@ -33,7 +33,7 @@ class Column(msgspec.Struct, frozen=True):
 
     @property
     def stored_name(self) -> str:
-        """The name before it was numbered."""
+        """The column's original name, without the numeric suffix that resolves a name collision."""
         if self.ref is None:
             return self.role.role
         return f"{self.ref.name}::{self.ref.type}" if self.role.role == "typed" else self.ref.name
@@ -42,10 +42,11 @@ class Column(msgspec.Struct, frozen=True):
 def columns_of(
     schema: MeasurementSchema, wanted: Collection[str] = (), renamed: Mapping[str, str] | None = None
 ) -> tuple[Column, ...]:
-    """Return the columns of a measurement: time, tags, fields. Names that differ only in case are numbered.
+    """Return the columns of a measurement: time, tags, then fields.
 
-    ``wanted`` has the lowercase column names of the statement; some columns only exist if they are referenced.
-    ``renamed`` has the identifiers that have been replaced in the statement, which the columns have to follow.
+    Names that differ only in case get a numeric suffix. ``wanted`` has the lowercase column names in the statement;
+    some columns exist only if they are referenced. ``renamed`` has the identifiers that were replaced in the statement,
+    and the columns are renamed to match.
     """
     fields, tags = schema.fields, sorted(schema.tags - schema.fields.keys())
     found = [Column("time", TableColumn("time"), TIMESTAMP, None)]
@@ -72,7 +73,10 @@ def _typed_columns(schema: MeasurementSchema, wanted: Collection[str]) -> Iterat
 
 
 def omitted_columns(columns: Sequence[Column], used: Collection[str]) -> list[str]:
-    """Return the unused typed columns of the fields whose main column is among the ``used`` lowercase names."""
+    """Return the per-type columns, such as ``v::string``, that a statement omits although it uses their field.
+
+    ``used`` has the lowercase column names that the statement references.
+    """
     fields = {one.role.key for one in columns if one.role.role == "field" and one.name.lower() in used}
     typed = (one for one in columns if one.role.role == "typed" and one.role.key in fields)
     return [one.name for one in typed if one.name.lower() not in used]
@@ -116,7 +120,7 @@ def renamed_columns(tables: Sequence[Sequence[Column]], *, across_tables: bool) 
 
 
 class MeasurementTable(ScannedDataset):
-    """All points of a measurement."""
+    """A dataset with one row for each point of a measurement."""
 
     def __init__(
         self,
@@ -132,11 +136,11 @@ class MeasurementTable(ScannedDataset):
         super().__init__(pa.schema([(name, column.type) for name, column in self._columns.items()]), on_failure)
 
     def batches(self, names: list[str], expression: Any) -> Iterator[Any]:
-        """As ScannedDataset says."""
+        """Scan the measurement, and yield batches with the named columns of the rows that match ``expression``."""
         found = scan_filter(expression, self._roles)
         if found.min_ns > found.max_ns:
             return
-        # pyarrow tests conditions on columns that DuckDB does not read itself, too.
+        # The filter that pyarrow evaluates may need columns that DuckDB did not request.
         tested = [] if found.is_exact else _fields_of(expression, self._columns)
         every = [*names, *(name for name in tested if name not in names)]
         refs = {name: ref for name in every if (ref := self._columns[name].ref) is not None}
@@ -158,6 +162,6 @@ class MeasurementTable(ScannedDataset):
 
 
 def _fields_of(expression: Any, columns: Mapping[str, Column]) -> list[str]:
-    """The columns that an expression names; all that could be where pyarrow does not tell."""
+    """Return the columns whose names occur in an expression's text. The result may include unused columns."""
     words = set(str(expression).replace("(", " ").replace(")", " ").replace(",", " ").split())
     return [name for name in columns if name in words]

@@ -1,4 +1,4 @@
-"""Advice about a refused statement, for those who write InfluxQL or leave out quotes. Pure."""
+"""Hints for rejected statements that use InfluxQL syntax or omit quotes. Pure."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ _WORDS = (
     (re.compile(r"[-+]\s*\d+(?:ns|ms|u|µ|s|m|h|d|w)\b"), "Durations: INTERVAL '1 hour'."),
     (re.compile(r"^\s*SHOW\s+(?:TAG|FIELD|SERIES|RETENTION)\b", re.IGNORECASE), "DESCRIBE cpu lists tags and fields."),
 )  # fmt: skip
-"""What InfluxQL has and SQL writes otherwise."""
+"""Patterns for InfluxQL syntax, each with a hint that shows the SQL equivalent."""
 
 
 def advice(kind: str, message: str, text: str, position: int) -> str:
-    """What to write instead; empty where nothing is known. ``position``: the character that the message is about."""
+    """Return a hint for a DuckDB error, or an empty string. ``position`` is the error's position in ``text``."""
     if kind == "Parser":
         return next((advised for word, advised in _WORDS if word.search(text)), "")
     column = _COLUMN.match(message)
@@ -30,7 +30,7 @@ def advice(kind: str, message: str, text: str, position: int) -> str:
 
 
 def table_advice(name: str, known: Iterable[str]) -> str:
-    """The tables that may be meant by one that is missing."""
+    """Return a hint that suggests similarly named tables for a table that does not exist."""
     names = {one.lower(): one for one in known}
     close = [f'"{names[one]}"' for one in difflib.get_close_matches(name.lower(), names)]
     return f"Did you mean {' or '.join(close)}?" if close else "SHOW TABLES lists the measurements."

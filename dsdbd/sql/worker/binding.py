@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from dsdbd.sql.worker.instance import Instance, Parameters
 
 _FIRST_TABLE = re.compile(r'\b(?:FROM|from) "?((?!time\b)\w++)"?+(?![.()])')
-"""A guess, for a lookup that overlaps with parsing. A wrong guess has no effect on the result."""
+"""Guesses the first table name, so that its lookup can overlap with parsing. A wrong guess is harmless."""
 _MAX_GUESSED_CHARS = 2_000
 _VIEW_SCHEMA = re.compile(rf"\b{SCHEMA_PREFIX}\d+\.")
 
@@ -55,7 +55,7 @@ class BoundTable(msgspec.Struct, frozen=True):
 
 
 class BoundStatement(msgspec.Struct, kw_only=True):
-    """A statement with its tables."""
+    """A statement whose table names have been resolved, with the edits that turn it into a DuckDB query."""
 
     explain: str
     """EXPLAIN with its options, or an empty string."""
@@ -88,7 +88,7 @@ class BoundStatement(msgspec.Struct, kw_only=True):
 
     @property
     def text(self) -> str:
-        """The statement for DuckDB."""
+        """The complete statement for DuckDB, including any EXPLAIN prefix."""
         return self.explain + self.query
 
     def warning(self) -> str:
@@ -184,7 +184,10 @@ class Binder:
     def _with_exact_values(
         self, bound: BoundStatement, parameters: Parameters
     ) -> tuple[BoundStatement, dict[str, str]]:
-        """Return the statement without literals that DuckDB rejects and casts that round, and the new spellings."""
+        """Rewrite literals that DuckDB would reject and casts that would round.
+
+        Return the rebound statement, and the replacement for each original spelling.
+        """
         edits = literal_edits(bound, self._instance, self._client.literal_context)
         if self._client.dialect == "duckdb":
             edits |= wider_casts(bound, parameters)

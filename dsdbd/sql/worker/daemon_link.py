@@ -1,4 +1,4 @@
-"""DaemonLink: the requests that a worker sends to the daemon while it runs a statement."""
+"""Sends a worker's requests to the daemon while a statement runs."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ _Response = TypeVar("_Response")
 
 
 class RequestFailed(Exception):
-    """The daemon could not serve a request. It has retained the reason for the client."""
+    """The daemon could not serve a request. The daemon retains the error and reports it to the client."""
 
 
 class DaemonLink:
-    """Its methods block, and any of DuckDB's threads may call them."""
+    """A worker's connection to the daemon. Methods block, and any DuckDB thread may call them."""
 
     def __init__(self, channel: protocol.Channel) -> None:
         self._channel = channel
@@ -34,12 +34,12 @@ class DaemonLink:
         """The tables that the current statement has looked up."""
         self._awaited: list[tuple[str, ...]] = []
         self.limit: LimitPushdown | None = None
-        """The rows that are sufficient for the statement's only table."""
+        """The row limit to push down if the statement reads a single table, or None."""
         self.failure: Exception | None = None
         """The first exception of a scan. DuckDB reports it only as a string."""
 
     def begin_statement(self) -> None:
-        """Forget the previous statement and accept requests."""
+        """Reset the per-statement state and start accepting requests."""
         self.limit, self.failure, self._is_open = None, None, True
         self._tables = {}
 
@@ -91,7 +91,7 @@ class DaemonLink:
         self.failure = self.failure or error
 
     def send_rows(self, payload: Any, warning: str) -> None:
-        """Send rows of the result that are not the last."""
+        """Send a chunk of result rows other than the final chunk."""
         with self._lock:
             self._channel.send(protocol.Rows(is_last=False, warning=warning), payload)
 

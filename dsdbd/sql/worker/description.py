@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 class _Type(NamedTuple):
-    """The Arrow type that clients are told, and a value like those that they then send."""
+    """The Arrow type that is reported to clients for a parameter, and a sample value of that type."""
 
     arrow: Any
     sample: object
@@ -61,14 +61,14 @@ _CLOSEST = {
     **dict.fromkeys(("UBIGINT", "HUGEINT", "UHUGEINT"), "DECIMAL"),
     **dict.fromkeys(("TIMESTAMP_S", "TIMESTAMP_MS"), "TIMESTAMP"),
 }
-"""For types that PostgreSQL does not have. All other types, such as JSON and TIMESTAMP_NS, are sent as text."""
+"""Substitutes for types that PostgreSQL lacks. Other types, such as JSON and TIMESTAMP_NS, are sent as text."""
 _DECLARED = {postgres_type(kind.arrow).name: name for name, kind in _TYPES.items() if name != TEXT}
 _DECLARED |= {f"_{postgresql}": f"{name}[]" for postgresql, name in _DECLARED.items()}
 """DuckDB's types by PostgreSQL's names. Strings are omitted, because DuckDB converts them to the type it needs."""
 
 
 def describe(bound: BoundStatement, instance: Instance, declared_types: Sequence[str]) -> Description:
-    """Return the description of a statement. Raises DuckDB's errors.
+    """Return the parameter types and result columns of a statement. Raises DuckDB's errors.
 
     ``declared_types`` has the PostgreSQL type that the client declared for each parameter, or an empty string.
     """
@@ -94,7 +94,7 @@ def _type(name: str) -> _Type:
 
 
 def _columns(bound: BoundStatement, instance: Instance, types: dict[str, _Type]) -> Any:
-    """Return the schema of the result. DuckDB types an integer by its size, so assume large values if possible."""
+    """Return the result schema. DuckDB types integers by magnitude, so assume BIGINT parameters if possible."""
     samples = {name: kind.sample for name, kind in types.items()}
     large = {name: duckdb.Value(1, duckdb.sqltypes.BIGINT) for name, kind in types.items() if kind.arrow == pa.int64()}
     try:

@@ -23,7 +23,7 @@ _TYPED_FIELD = re.compile(r'(?<=")[^"]*+(?=")')
 
 
 def prepare_connection(connection: Any) -> None:
-    """Give a new DuckDB instance the settings and functions of the dialect."""
+    """Apply the dialect's settings and register its functions on a new DuckDB connection."""
     for name, value in runtime.SETTINGS.items():
         connection.execute(f"SET {name} = '{value}'")
     for function in runtime.FUNCTIONS:

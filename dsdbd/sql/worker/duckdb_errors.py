@@ -1,4 +1,4 @@
-"""DuckDB's errors as DSDB's: the sentence, its kind, and the character of the statement that it is about."""
+"""Converts DuckDB errors to SqlError, with a message, an error type and a position in the statement."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dsdbd.sql.answer import SqlError
 from dsdbd.sql.worker.advice import advice
 
 _END = "\n"
-"""After it DuckDB's messages advise."""
+"""Separates a DuckDB error message from the hint that follows it."""
 _MARKER = "\n\nLINE "
 _FORMAT_ERROR = "Python exception occurred while executing the UDF: FormatError: "
 _LIMITS = (
@@ -22,7 +22,7 @@ _LIMITS = (
 
 @contextlib.contextmanager
 def sql_error(text: str) -> Iterator[None]:
-    """Raise errors of DuckDB inside as SqlError. ``text``: the statement."""
+    """Convert DuckDB errors raised in the block to SqlError. ``text`` is the statement."""
     try:
         yield
     except duckdb.Error as error:
@@ -30,23 +30,26 @@ def sql_error(text: str) -> Iterator[None]:
 
 
 def to_sql_error(message: str, text: str) -> SqlError:
-    """The error for a message such as ``Binder Error: no such column``, which may quote a line of the statement."""
+    """Convert a DuckDB message such as ``Binder Error: no such column`` to a SqlError.
+
+    If the message quotes a line of the statement ``text``, the error includes the position.
+    """
     sentence, _, quoted = message.partition(_MARKER)
     kind, separator, rest = sentence.partition(" Error: ")
     if rest.startswith(_FORMAT_ERROR):
         rest = rest.removeprefix(_FORMAT_ERROR).partition("\n\nAt:")[0]
     if kind == "Catalog" and rest.startswith("Table with name "):
-        # DuckDB goes on to suggest one of its internal views.
+        # Drop DuckDB's suggestion, which would name one of the internal views.
         rest = rest.partition("\n")[0]
     if sentence.startswith("Recursion level in ArrowSchema"):
         return SqlError("a result column is nested deeper than the limit of 64 levels; use fewer levels", "Too Deep")
     if rest.startswith("Python exception occurred while executing the UDF: MemoryError"):
         kind, rest = "Out of Memory", "a user-defined function could not allocate memory"
     if kind == "Out of Memory":
-        # DuckDB goes on with advice that cannot be followed here.
+        # Drop DuckDB's advice, which does not apply here.
         rest = _LIMITS.format(rest.partition("\n")[0].rstrip("."))
     if rest.startswith("Max expression depth limit"):
-        # DuckDB advises a setting that cannot be changed here.
+        # DuckDB's message recommends a setting that users cannot change.
         return SqlError("the statement is nested deeper than the limit of 1000 levels; use fewer levels", "Too Deep")
     if not separator:
         return SqlError(sentence, "", _position(quoted, text))
@@ -58,9 +61,10 @@ def to_sql_error(message: str, text: str) -> SqlError:
 
 
 def _position(quoted: str, text: str) -> int:
-    """The character that the caret below ``NUMBER: LINE`` points at, from 1; 0 where there is none.
+    """Return the 1-based position in ``text`` that the caret in a DuckDB error points at, or 0.
 
-    A long line is quoted in part, with dots in place of the rest.
+    ``quoted`` has the form ``NUMBER: LINE``, with the caret on the next line. DuckDB shortens a long line with
+    ellipses.
     """
     number, separator, rest = quoted.partition(": ")
     line, _, below = rest.partition("\n")

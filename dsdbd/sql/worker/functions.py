@@ -74,7 +74,7 @@ def _load(source: FunctionsSource) -> tuple[Function, ...]:
 
 
 def add_functions(connection: Any, functions: Iterable[Function]) -> None:
-    """Make them functions of a DuckDB instance. Raises DuckDB's errors, for a type that does not exist."""
+    """Register user-defined functions with a DuckDB connection. Raises DuckDB's error for an unknown type."""
     for one in functions:
         connection.create_function(one.name, one.call, list(one.parameters), one.result, type="arrow")
 
@@ -88,7 +88,7 @@ def _functions_in(names: Mapping[str, Any]) -> list[Function]:
         signature = inspect.signature(value)
         types = [one.annotation for one in signature.parameters.values()]
         if inspect.Signature.empty not in (*types, signature.return_annotation):
-            # DuckDB would evaluate them as Python.
+            # DuckDB would evaluate the annotations as Python expressions.
             value.__annotations__ = {}
             found.append(Function(name, value, tuple(map(_type, types)), _type(signature.return_annotation)))
     return found
@@ -100,7 +100,7 @@ def _type(annotation: Any) -> str:
 
 
 def _reason(error: BaseException, path: str) -> str:
-    """What is wrong, with the line of the file."""
+    """Describe a load error, including its line number in the functions file."""
     lines = [frame.lineno for frame in traceback.extract_tb(error.__traceback__) if frame.filename == path]
     where = f" in line {lines[-1]}" if lines else ""
     return f"{type(error).__name__}{where}: {error}"

@@ -1,4 +1,4 @@
-"""Instance: one in-memory DuckDB database, without access to files, the network or its own settings."""
+"""An in-memory DuckDB database that cannot access files or the network, or change its own settings."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _MAX_CACHED_VIEWS = 256
 
 
 class Instance:
-    """Runs one statement at a time, for one user."""
+    """A sandboxed DuckDB database that runs one statement at a time for one user."""
 
     def __init__(self, limits: InstanceLimits, temp_dir: str, dialect: Dialect, functions: Functions) -> None:
         self.dialect = dialect
@@ -73,10 +73,10 @@ class Instance:
         self._parse_cached = functools.lru_cache(_MAX_CACHED_STATEMENTS)(functools.partial(parse, self._parser))
         self._numbers = itertools.count()
         self._views: dict[tuple[Hashable, ...], str] = {}
-        """The schema of each view by its key, the least recently used first."""
+        """The schema name of each cached view, least recently used first."""
 
     def parse(self, text: str) -> Statement:
-        """Return a parsed statement, which the caller must not modify. Raises SqlError unless it only reads."""
+        """Return a parsed statement, which the caller must not modify. Raises SqlError unless it is read-only."""
         return self._parse_cached(text) if len(text) <= _MAX_CACHED_CHARS else parse(self._parser, text)
 
     def generated_name(self, expression: Mapping[str, Any]) -> str:
@@ -116,7 +116,7 @@ class Instance:
         return any(key[0] == name for key in reversed(self._views))
 
     def drop_old_views(self) -> None:
-        """Limit the number of cached views. Call it between statements."""
+        """Drop the least recently used views that exceed the cache limit. Call this between statements."""
         while len(self._views) > _MAX_CACHED_VIEWS:
             schema = self._views.pop(next(iter(self._views)))
             self._connection.execute(f"DROP SCHEMA {schema} CASCADE")
@@ -142,7 +142,7 @@ class Instance:
         return relation.to_arrow_reader(batch_rows)
 
     def run_small(self, text: str, parameters: Parameters, batch_rows: int) -> Any:
-        """Like ``run``. The statement starts faster, but its rows are copied once more."""
+        """Run a statement as ``run`` does, with a faster start but one extra copy of the rows."""
         return self._connection.execute(self._reading(text), parameters or None).to_arrow_reader(batch_rows)
 
     def column_names(self, text: str, parameters: Parameters) -> list[str]:
@@ -157,8 +157,8 @@ class Instance:
 
     def parameter_types(self, text: str) -> dict[str, str]:
         """Return the types of the parameters that the binder resolves. Raises DuckDB's errors."""
-        # The public API has no access to them: duckdb_prepared_statements() reports UNKNOWN for every parameter, and
-        # json_serialize_plan() rejects Arrow scans.
+        # The public API does not expose these types: duckdb_prepared_statements() reports UNKNOWN for every parameter,
+        # and json_serialize_plan() rejects Arrow scans.
         parameters = self._connection._bind(self._reading(text))[2]
         return {name: str(kind) for name, kind in parameters if str(kind) not in ("UNKNOWN", "INVALID", '"NULL"')}
 
@@ -168,7 +168,7 @@ class Instance:
         return str(found[0][0])
 
     def rejected_literals(self, literals: Collection[tuple[str, str]]) -> set[tuple[str, str]]:
-        """Return the pairs of a string and a type name for which a cast fails."""
+        """Return the (string, type name) pairs that DuckDB cannot cast."""
         rejected = set()
         for type_name in {type_name for _, type_name in literals}:
             query = f"SELECT text FROM unnest(?) AS texts (text) WHERE TRY_CAST(text AS {type_name}) IS NULL"  # noqa: S608
@@ -182,7 +182,7 @@ class Instance:
         self._connection.close()
 
     def _reading(self, text: str) -> Any:
-        """Return the parsed form that DuckDB will execute. It checks the text again, because it has been rewritten."""
+        """Parse a statement for execution, and verify again that it is read-only, because it has been rewritten."""
         match self._connection.extract_statements(text):
             case [statement] if statement.type in (duckdb.StatementType.SELECT, duckdb.StatementType.EXPLAIN):
                 return statement

@@ -44,10 +44,13 @@ _TYPE_ERRORS = (
 )
 FATAL_ERRORS = (duckdb.FatalException, duckdb.InternalException, duckdb.OutOfMemoryException)
 EMPTY_UNIT, SAMPLE_UNIT = 'extract specifier "" not recognized', "epoch"
-"""The error of ``date_part`` for the usual sample string, and the unit with the widest result type to use instead."""
+"""The ``date_part`` error caused by the empty sample string, and the unit to retry with.
+
+``epoch`` is used because it has the widest result type.
+"""
 _MAX_BINDS = 64
 _MAX_BOUND_CHARS = 400_000
-"""The search ends at either limit, so its cost is linear in the size of the statement."""
+"""Type inference stops at either limit, so its cost is linear in the size of the statement."""
 
 
 def infer_types(instance: Instance, query: str, declared: Mapping[str, str]) -> dict[str, str]:
@@ -72,7 +75,7 @@ def infer_types(instance: Instance, query: str, declared: Mapping[str, str]) -> 
 
 
 def infer_tree_types(instance: Instance, tree: object, declared: Mapping[str, str]) -> dict[str, str] | None:
-    """Like ``infer_types``, for a syntax tree. Return None if DuckDB rejects the probe."""
+    """Infer parameter types from a syntax tree, as ``infer_types`` does. Return None if binding fails."""
     return _attempt(lambda tree: _Search(instance, Probe(tree), declared).run(), tree)
 
 
@@ -91,7 +94,10 @@ def base_type(name: str) -> str:
 
 
 class _Search:
-    """Binds a probe repeatedly. When the binder stops at a parameter, tries types until the binder accepts one."""
+    """Infers parameter types by binding a probe statement repeatedly.
+
+    When the binder stops at a parameter, candidate types are tried until the binder accepts one.
+    """
 
     def __init__(self, instance: Instance, probe: Probe, declared: Mapping[str, str]) -> None:
         self._instance = instance
@@ -131,7 +137,10 @@ class _Search:
             return self._instance.parameter_types(text.replace(_sample(TEXT), f"CAST('{SAMPLE_UNIT}' AS {TEXT})"))
 
     def _continue(self) -> bool:
-        """Bind again, which gets past functions that need a constant, such as ``range($1::int)``. Return if it did."""
+        """Bind again, and return True if more markers were resolved.
+
+        Binding again gets past functions that need a constant, such as ``range($1::int)``.
+        """
         count = len(self._resolved)
         self._resolved |= self._bind({})
         return len(self._resolved) > count
@@ -140,7 +149,7 @@ class _Search:
         return {one: use for one, use in self._uses.items() if one not in self._resolved and one not in self._chosen}
 
     def _blocked(self) -> list[str]:
-        """Return the markers with the role at which the binder has stopped; none if it has resolved everything."""
+        """Return the markers of the role at which the binder has stopped, or an empty list if it has not stopped."""
         unknown = self._unknown()
         reached = [use for use in unknown.values() if use.reached in self._resolved]
         waiting = reached or [use for use in unknown.values() if not use.reached and not use.is_list]
@@ -150,7 +159,7 @@ class _Search:
         return [marker for marker, use in unknown.items() if use.role == role]
 
     def _choose(self, markers: Sequence[str]) -> bool:
-        """Choose a type for some markers. Return False if the statement has an error that no type avoids."""
+        """Choose a type for the given markers. Return False if the statement fails with every candidate type."""
         use = self._uses[markers[0]]
         # The binder checks the arguments of a table function only if none of them is a parameter.
         muted = {
@@ -183,18 +192,18 @@ class _Search:
             is_division = use.operator == "/" and peer in _INTEGERS
             number = "DOUBLE" if is_division else "BIGINT" if peer in _SMALL_INTEGERS else peer
             return [number, *preferred, peer, *_CANDIDATES]
-        # PostgreSQL would take $1 in "now() - $1" for a timestamp, but clients of DSDB have always sent an interval.
+        # PostgreSQL would treat $1 in "now() - $1" as a timestamp, but DSDB clients send an interval.
         moved = ["INTERVAL"] if use.is_beside_time else []
         return [*preferred, *moved, peer, "INTERVAL", "DOUBLE", TIMESTAMPTZ, *_CANDIDATES]
 
     def _choose_remaining(self) -> None:
-        """Make the remaining operands of arithmetic doubles, or intervals if they are added to a time."""
+        """Assign DOUBLE to the unresolved arithmetic operands, or INTERVAL if the other operand is a timestamp."""
         for marker, use in self._unknown().items():
             if use.operator:
                 self._chosen[marker] = "INTERVAL" if use.is_beside_time else "DOUBLE"
 
     def _allow_fractions(self) -> None:
-        """Change integers that PostgreSQL treats as fractional, as in ``extract(hour FROM time) > $1``."""
+        """Widen integer parameters that PostgreSQL treats as fractional, as in ``extract(hour FROM time) > $1``."""
         integers = {marker: f"${marker}" for marker, kind in self._resolved.items() if kind in _INTEGERS}
         if not integers:
             return
@@ -206,7 +215,7 @@ class _Search:
                 self._resolved[marker] = kind
 
     def _by_parameter(self) -> dict[str, str]:
-        """Return the type of each parameter. Types that the binder has resolved precede those that were chosen."""
+        """Return the type of each parameter. Types resolved by the binder take precedence over chosen types."""
         found: defaultdict[str, list[str]] = defaultdict(list)
         uses = sorted(self._uses.items(), key=lambda item: item[1].offset)
         for types in (self._resolved, self._chosen):
@@ -221,7 +230,7 @@ def _is_in(use: Use, declared: Mapping[str, str]) -> bool:
 
 
 def _common(types: Sequence[str]) -> str:
-    """Return the first type, or the widest of the numbers if the first type is a number."""
+    """Return the first type, or the widest numeric type if the first type is numeric."""
     if base_type(types[0]) not in NUMBERS:
         return types[0]
     return max((kind for kind in types if base_type(kind) in NUMBERS), key=lambda kind: NUMBERS.index(base_type(kind)))

@@ -90,7 +90,10 @@ def _digits(numbers: list[Decimal]) -> tuple[int, int]:
 
 
 def _fitted(value: object) -> object:
-    """Return a value whose decimals fit one DECIMAL type or are doubles. DuckDB would round an array, even to zero."""
+    """Convert decimals that do not fit a single DECIMAL type to doubles.
+
+    DuckDB would otherwise round the elements of an array, possibly to zero.
+    """
     if isinstance(value, list):
         items = [_fitted(item) for item in value]
         fits = sum(_digits([item for item in items if isinstance(item, Decimal)])) <= _MAX_DIGITS
@@ -129,7 +132,7 @@ def _decimals(value: object) -> list[Decimal]:
 
 
 def _converted(text: str, type_name: str, context: Context) -> object:
-    """Return a string as a value of the type that its place in the statement has, or unchanged."""
+    """Convert a string parameter to its inferred type, or return it unchanged if it cannot be converted."""
     if base_type(type_name) in NUMBERS and _FRACTION.fullmatch(text):
         return float(text) if type_name == "DOUBLE" else Decimal(text)
     if type_name in TEMPORAL:

@@ -19,12 +19,14 @@ _TABLE_FUNCTIONS = frozenset(
         *("pragma_collations", "pragma_version"),
     )
 )
-"""They compute their rows from their arguments or list features of DuckDB. All others can open files, run SQL from a
-string, change the instance or show its internals."""
+"""The allowed table functions, which compute rows from their arguments or list DuckDB features.
+
+Other table functions can open files, run SQL from a string, change the instance or expose its internals.
+"""
 
 
 def parse(parser: duckdb.DuckDBPyConnection, text: str) -> Statement:
-    """Return a single query. Raises SqlError for any other text."""
+    """Parse a single read-only query. Raises SqlError for any other input."""
     found = parser.execute("SELECT json_serialize_sql(?)", [text]).fetchone()
     tree: dict[str, Any] = msgspec.json.decode(found[0]) if found else {}
     if tree.get("error"):

@@ -22,8 +22,11 @@ if TYPE_CHECKING:
     import socket
 
 _ADDRESS_SPACE_FACTOR = 4
-"""The daemon enforces the limit on resident memory. The kernel's limit is a backstop, and it has to be higher, because
-allocators reserve more address space than they use."""
+"""The address space limit, as a multiple of the memory limit.
+
+The daemon enforces the limit on resident memory. The kernel's limit is a backstop, and it has to be higher because
+allocators reserve more address space than they use.
+"""
 
 
 def serve(link: socket.socket, sandbox_problem: str) -> None:
@@ -64,7 +67,10 @@ class _Server:
             return self._failed(error), b""
 
     def _switch_to(self, client: protocol.Client) -> None:
-        """Replace the instance and the module of the user-defined functions if another user has used them."""
+        """Recreate the DuckDB instance and reload user-defined functions if the previous client left state behind.
+
+        This is the case if the user or dialect has changed, or if a statement has modified the instance.
+        """
         owner = client.user, client.dialect
         is_used = self._owner not in (None, owner) or self._instance.is_modified
         if is_used or self._instance.dialect != client.dialect:

@@ -1,4 +1,4 @@
-"""StatementRun: one statement on a DuckDB instance, from binding to its last row."""
+"""Runs one statement on a DuckDB instance, from binding to the last row."""
 
 from __future__ import annotations
 
@@ -28,14 +28,17 @@ if TYPE_CHECKING:
     from dsdbd.sql.worker.instance import Instance, Parameters
 
 BATCH_ROWS = 2_048
-"""Few, because DuckDB does not limit the size of a batch, and rows can be wide."""
+"""The number of rows per batch. It is small because rows can be wide and DuckDB has no byte limit."""
 _CHUNK_ROWS = 65_536
 _DUCKDB_ERRORS = (duckdb.Error, OSError, ValueError, pa.ArrowException)
-"""Arrow's reader converts the errors that occur while DuckDB computes rows."""
+"""Includes the exceptions to which Arrow's reader converts errors that occur while DuckDB computes rows."""
 
 
 class StatementRun:
-    """Its methods raise SqlError, RequestFailed and MemoryError. Any other exception is a bug."""
+    """One execution of a statement in a worker.
+
+    Methods raise SqlError, RequestFailed or MemoryError. Any other exception is a bug.
+    """
 
     def __init__(self, instance: Instance, daemon: DaemonLink, client: protocol.Client) -> None:
         self._instance = instance
@@ -75,11 +78,11 @@ class StatementRun:
         return protocol.Rows(is_last=True, warning=warning), _encoded(schema, chunk)
 
     def close(self) -> None:
-        """Free what the statement holds."""
+        """Release the statement's reader and catalog relations, and trim the view cache."""
         self._daemon.end_statement()
         if self._reader is not None:
             self._reader.close()
-        with contextlib.suppress(duckdb.FatalException):  # it follows an error that discards the worker
+        with contextlib.suppress(duckdb.FatalException):  # a fatal error has occurred, and the worker will be discarded
             for name in () if self._bound is None else self._bound.relations:
                 self._instance.unregister(name)
             self._instance.drop_old_views()
@@ -94,7 +97,7 @@ class StatementRun:
         return bound
 
     def _start(self, bound: BoundStatement, parameters: Parameters) -> tuple[Any, list[str]]:
-        """Return the first batch, or None, and the column names."""
+        """Start the statement, with pushdown if possible. Return the first batch, or None, and the column names."""
         instance = self._instance
         pushed = pushed_down(bound, instance, self._daemon)
         if pushed is not None:
@@ -162,14 +165,14 @@ def _items_with_qualified_columns(statement: Statement) -> Iterator[tuple[int, A
     for index, item in enumerate(items):
         parts = list(nodes(item))
         if any(part.get("class") == "STAR" or part.get("function_name") in ("unnest", "unlist") for part in parts):
-            return  # it can expand to several columns
+            return  # this item can expand to several columns
         is_generated = not item["alias"] and item["class"] != "COLUMN_REF"
         if is_generated and any(len(part.get("column_names", ())) > 2 for part in parts):
             yield index, item
 
 
 def _encoded(schema: Any, batches: list[Any]) -> Any:
-    """Return the payload with the batches as a single batch."""
+    """Concatenate the batches and encode them as an Arrow IPC payload."""
     if not batches:
         return protocol.encode_rows(schema)
     batch = batches[0] if len(batches) == 1 else pa.concat_batches(batches)

@@ -27,7 +27,7 @@ _COMMON_INTERVAL = re.compile(r"\d++ ?(?:[smhdw]|(?:second|minute|hour|day|week|
 _POSSIBLE = re.compile(r"[^\d]{0,40}+\d|\s*+(?:now|today|tomorrow|yesterday|allballs|\+infinity)", re.ASCII | re.I)
 _TYPE_NAMES = TEMPORAL | {name.upper(): name for name in TEMPORAL_TYPES} | {"DATETIME": "timestamp"}
 _MAX_UNTYPED = 100
-"""More such strings in one statement are names or other data."""
+"""If a statement has more untyped time-like strings than this, they are assumed to be ordinary data."""
 
 
 def is_unusual_temporal(text: str, context: Context) -> bool:
