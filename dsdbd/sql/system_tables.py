@@ -136,7 +136,7 @@ class SystemTables:
     async def table(self, name: str, session: SqlSession) -> Any:
         """Return the current contents of a system table, querying other nodes if necessary. Raises Forbidden."""
         if not may_read(name, session):
-            raise Forbidden(f"system.{name} is for administrators")
+            raise Forbidden(f"system.{name} requires administrator privileges")
         return pa.Table.from_pylist(list(await self._rows(name, session)), SCHEMAS[name])
 
     async def _rows(self, name: str, session: SqlSession) -> Iterable[Row]:

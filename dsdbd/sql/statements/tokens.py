@@ -59,7 +59,7 @@ def tokens(text: str, start: int, end: int, pattern: re.Pattern[str] = TOKEN) ->
     place = start
     while place < end:
         match = pattern.match(text, place, end)
-        assert match is not None, "the last alternative takes everything"
+        assert match is not None, "the last alternative matches any character"
         kind, found, start, place = match.lastgroup, match[0], place, match.end()
         if kind == "word":
             yield Token(Kind.WORD, found.lower(), start, place)

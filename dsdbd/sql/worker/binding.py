@@ -258,7 +258,7 @@ class Binder:
     def _missing(self, name: TableName, position: int) -> SqlError:
         message = f"Table with name {name.path[-1]} does not exist!"
         if not self._client.database:
-            message += ' No database is chosen: choose one, or write "database"."public"."table"'
+            message += ' No database is selected: select one, or write "database"."public"."table"'
         else:
             with contextlib.suppress(RequestFailed):  # the error is certain even if a node is down
                 message += "\n" + table_advice(name.path[-1], table_names(self._daemon))

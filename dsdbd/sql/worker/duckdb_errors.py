@@ -15,8 +15,8 @@ _END = "\n"
 _MARKER = "\n\nLINE "
 _FORMAT_ERROR = "Python exception occurred while executing the UDF: FormatError: "
 _LIMITS = (
-    "the statement needs more than its part of [sql] max-memory and max-temp-size ({}); "
-    "read a shorter time or fewer columns, or raise them"
+    "the statement needs more than its share of [sql] max-memory and max-temp-size ({}); read a shorter time "
+    "range or fewer columns, or raise the limits"
 )
 
 

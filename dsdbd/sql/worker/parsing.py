@@ -33,7 +33,7 @@ def parse(parser: duckdb.DuckDBPyConnection, text: str) -> Statement:
         _reject(parser, text, tree)
     if len(tree["statements"]) != 1:
         is_empty = not tree["statements"]
-        raise SqlError("there is no statement" if is_empty else "one statement at a time can be run", "Parser")
+        raise SqlError("there is no statement" if is_empty else "only one statement can be run at a time", "Parser")
     statement = read_statement(tree)
     for node in statement.typed_nodes:
         if "class" not in node:  # expressions need no check
@@ -47,11 +47,11 @@ def _reject(parser: duckdb.DuckDBPyConnection, text: str, tree: dict[str, Any]) 
         statements = parser.extract_statements(text)
     for statement in statements:
         if statement.type is duckdb.StatementType.MULTI:
-            raise SqlError("PIVOT has to name the values of its column, as in ON host IN ('a', 'b')", "Permission")
+            raise SqlError("PIVOT must list the values of its column, as in ON host IN ('a', 'b')", "Permission")
         if statement.type not in (duckdb.StatementType.SELECT, duckdb.StatementType.EXPLAIN):
             raise _not_reading(statement.type.name)
     if len(statements) > 1:
-        raise SqlError("one statement at a time can be run", "Parser")
+        raise SqlError("only one statement can be run at a time", "Parser")
     raise SqlError(tree["error_message"], tree["error_type"].capitalize())
 
 
@@ -76,4 +76,4 @@ def _check(node: dict[str, Any]) -> None:
 
 
 def _not_reading(name: str) -> SqlError:
-    return SqlError(f"{name} is refused: SQL only reads; write points through the API", "Permission")
+    return SqlError(f"{name} is not allowed: SQL only reads; write points through the API", "Permission")

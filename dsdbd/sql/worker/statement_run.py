@@ -150,7 +150,7 @@ class StatementRun:
             return found
         message, position = bound.shown(found.message), found.position - len(bound.explain)
         if (problem := self._instance.functions.problem) and "Function with name" in message:
-            message += f"\nThere is a mistake in [sql] functions-file = {problem}"
+            message += f"\nThere is an error in [sql] functions-file = {problem}"
         if bound.order_edits and 'not have a column named "time"' in message:
             message += (
                 "\nfirst(value) and last(value) are ordered by time. Select that column, or write last(value, t)."
