@@ -58,7 +58,7 @@ class Login:
 
 
 class StatementAccess:
-    """Records the privileges that one statement uses, so that they can be checked again when it returns more rows."""
+    """Records the privileges that a statement uses, so that they can be rechecked when more rows are fetched."""
 
     def __init__(self, login: Login) -> None:
         login.verify()

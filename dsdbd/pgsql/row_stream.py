@@ -30,7 +30,10 @@ class RowMemory:
         self._sessions: dict[object, dict[RowStream, int]] = {}
 
     def reserve(self, session: object, stream: RowStream, size_bytes: int) -> None:
-        """Account for more rows of a stream. Raises Overloaded if its own session uses the most memory."""
+        """Account for more buffered rows of a stream, evicting a cursor if the memory limit is exceeded.
+
+        Raises Overloaded instead if ``session`` itself uses the most memory.
+        """
         streams = self._sessions.setdefault(session, {})
         streams[stream] = streams.get(stream, 0) + size_bytes
         self.total_bytes += size_bytes
@@ -53,10 +56,10 @@ class RowMemory:
 
 
 class RowStream:
-    """Returns batches with at most the requested number of rows.
+    """The rows of a statement, which a client can fetch in batches of a requested size.
 
-    While it ``runs``, the statement occupies one of the engine's slots. ``session`` identifies its owner in ``memory``.
-    ``verify`` raises an error if the user may no longer read the rows.
+    While ``runs`` is true, the statement occupies one of the engine's slots. ``session`` identifies the stream's owner
+    in ``memory``. ``verify`` raises an error if the user may no longer read the rows.
     """
 
     def __init__(self, answer: SqlAnswer, memory: RowMemory, session: object, verify: Callable[[], None]) -> None:
@@ -83,7 +86,7 @@ class RowStream:
         return batch
 
     async def _read(self) -> bool:
-        """Get one more batch from the engine. Return False, and end the statement, after the last batch."""
+        """Read one more batch from the engine. After the last batch, close the statement and return False."""
         batch = await anext(self._batches, None) if self.runs and self._failure is None else None
         if batch is not None and self._failure is None:
             self._ready.append(batch)
@@ -96,7 +99,7 @@ class RowStream:
         return False
 
     async def keep_rest(self) -> None:
-        """Read the remaining rows into memory, so that the statement ends. Raises Overloaded if they do not fit."""
+        """Buffer the remaining rows, so that the statement finishes. Raises Overloaded if they exceed the limit."""
         try:
             self._memory.reserve(self._session, self, sum(batch.nbytes for batch in self._ready))
             while await self._read():
@@ -116,7 +119,7 @@ class RowStream:
         self._memory.release(self._session, self)
 
     async def close(self) -> None:
-        """End the statement, and discard its rows."""
+        """Close the statement and discard its buffered rows."""
         self._discard()
         await self._end()
 
@@ -142,7 +145,10 @@ def with_open_scales(schema: Any) -> Any:
 
 
 def has_open_scales(schema: Any) -> bool:
-    """Return True for a result of ``with_open_scales``. Otherwise, clients such as JDBC round to the given scale."""
+    """Return True if a schema was marked by ``with_open_scales``.
+
+    Without the mark, clients such as JDBC round numeric values to the described scale.
+    """
     return bool(schema.metadata == _OPEN_SCALES)
 
 

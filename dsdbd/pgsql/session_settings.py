@@ -42,7 +42,7 @@ _ENTRY_BYTES = 100
 
 
 class _Value(msgspec.Struct, frozen=True):
-    """``current`` applies now, and ``committed`` applies after COMMIT. They differ after SET LOCAL."""
+    """The value of a setting now (``current``) and after COMMIT (``committed``), which differ after SET LOCAL."""
 
     current: str
     committed: str
@@ -126,7 +126,10 @@ class SessionSettings:
     # --- changing
 
     def set(self, name: str, value: str | None, *, is_local: bool = False) -> bool:
-        """Change a setting, or reset it if ``value`` is None. Return False if it is ignored. Raises PgsqlError."""
+        """Change a setting, or reset it if ``value`` is None.
+
+        Return False if the setting has no effect in DSDB. Raises PgsqlError.
+        """
         key, name = name.lower(), canonical_name(name)
         if value is None:
             value = self._initial_value(name)
@@ -185,7 +188,7 @@ class SessionSettings:
         return len(self._levels)
 
     def commit(self) -> None:
-        """Keep the changes of the transaction, except those of SET LOCAL."""
+        """Commit the setting changes of the transaction, and revert changes made with SET LOCAL."""
         for level in self._levels:
             for name in level.saved:
                 committed = self._values[name].committed
@@ -197,7 +200,7 @@ class SessionSettings:
         self._undo(0)
 
     def abort(self) -> None:
-        """Undo the changes since the latest savepoint, or all changes if there is none, as an error does."""
+        """After an error, undo the changes since the latest savepoint, or all changes if there is no savepoint."""
         self._undo(len(self._levels) - 1)
 
     def savepoint(self, name: str) -> None:
@@ -220,7 +223,7 @@ class SessionSettings:
         raise PgsqlError(SqlState.UNKNOWN_SAVEPOINT, f'savepoint "{name}" does not exist')
 
     def _merge_into(self, index: int) -> None:
-        """Remove the levels after ``index``. The oldest saved value of each setting moves to that level."""
+        """Merge the levels after ``index`` into that level, keeping the oldest saved value of each setting."""
         saved = self._levels[index].saved
         for level in self._levels[index + 1 :]:
             self._saved_bytes -= _ENTRY_BYTES + len(level.name)

@@ -81,7 +81,7 @@ def is_utf8(value: str) -> bool:
 
 
 def _zone(value: str) -> str | None:
-    """Return the name of a time zone, or of an offset of whole hours."""
+    """Return the IANA name for a time zone name or whole-hour offset, or None if ``value`` is invalid."""
     if len(value) > _MAX_ZONE_CHARS:
         return None
     try:
@@ -106,7 +106,7 @@ def _zones() -> dict[str, str]:
 
 
 def _timeout(value: str) -> str | None:
-    """Return a duration in the largest unit that divides it."""
+    """Format a duration in the largest unit that represents it exactly, or return None if it is invalid."""
     total_ms = milliseconds(value)
     if total_ms is None:
         return None
@@ -120,7 +120,7 @@ def _date_style(value: str) -> str | None:
 
 
 def _one_of(*values: str) -> tuple[Callable[[str], str | None], str]:
-    """Return a check that accepts only these values, and its hint."""
+    """Return a validator that accepts only the given values, and the hint for its error message."""
     accepted = {value.lower(): value for value in values}
     for words in (_TRUE, _FALSE):
         if words[0] in accepted:

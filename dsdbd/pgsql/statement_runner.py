@@ -129,7 +129,7 @@ class StatementRunner:
             self._notify(server.setting(name, value))
 
     async def _access(self) -> StatementAccess:
-        """Prepare to send a query to the engine, and return the user's current privileges."""
+        """Free this session's engine slots, wait for current metadata, and return the user's privileges."""
         await self._give_place_back()
         await self._questions.catch_up()
         return StatementAccess(self._login)
@@ -145,7 +145,10 @@ class StatementRunner:
             raise pgsql_error(error, question.offset) from error
 
     async def schema_of(self, portal: Portal) -> Any:
-        """Return the schema of a statement's rows, or None if it returns no rows. This starts a query."""
+        """Return the schema of a statement's rows, or None if it returns no rows.
+
+        If the statement is a query, this method starts running it.
+        """
         match portal.command:
             case commands.Question():
                 rows = (await self.start(portal)).rows
@@ -291,7 +294,7 @@ class StatementRunner:
                 return tag
 
     async def _leave_levels(self, depth: int, *, is_rollback: bool) -> None:
-        """Close the cursors that were declared at this depth or deeper, or pass them to the enclosing level."""
+        """Close the cursors declared at ``depth`` or deeper on rollback, or move them to the enclosing level."""
         for name in self.portals.names():
             portal = self.portals.get(name)
             if portal.depth >= depth:
@@ -311,7 +314,8 @@ class StatementRunner:
                 if not forgets:
                     return "RESET"
                 if self.transaction == IDLE:
-                    # Pools send the next client's statement right after it, and an error must not undo the reset.
+                    # Connection pools send the next client's statement immediately afterwards, and an error in it must
+                    # not undo the reset.
                     self.settings.commit()
                 self.forget_statements(None)
                 await self._close_cursor(None)

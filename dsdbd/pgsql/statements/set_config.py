@@ -82,7 +82,7 @@ def _call(column: list[Token]) -> tuple[str, list[list[Token]]] | None:
 
 
 def _column_name(rest: list[Token]) -> str:
-    """Return the column name, given the tokens after a call, or an empty string if they are more than an alias."""
+    """Return the column name from the tokens after a call, or an empty string if they are not just an alias."""
     match rest:
         case []:
             return "set_config"

@@ -36,7 +36,7 @@ class Conversation:
         self._scans: dict[int, Generator[protocol.Frame, None, None]] = {}
         self._failure = DSDBError(_INTERNAL_ERROR)
         self.is_complete = False
-        """Whether the statement has ended in a way that leaves the worker ready for the next statement."""
+        """Whether the statement has finished and the worker is ready for the next statement."""
 
     def start(self, command: protocol.Command) -> protocol.Frame:
         """Send a statement and return the first part of its result. Raises DSDBError."""

@@ -25,7 +25,7 @@ log = structlog.get_logger("sql")
 _Result = TypeVar("_Result")
 _CHECK_INTERVAL_S = 0.02
 _SMALL_STATEMENT_BYTES = 24 << 20
-"""Cancelling a smaller statement would not relieve an exhausted memory budget."""
+"""The minimum memory growth of a statement to cancel. Cancelling a smaller one would free too little."""
 _SPOOL_AFTER_S = 1.0
 _CANCEL_AFTER_S = 5.0
 _PAUSED = (

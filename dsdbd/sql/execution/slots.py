@@ -18,7 +18,7 @@ class Slots:
     def __init__(self, count: int) -> None:
         self._free = count
         self._queues: dict[Hashable, deque[asyncio.Future[None]]] = {}
-        """The waiting statements of each client. The first client has the next turn."""
+        """The waiting statements of each client. The first client in the dictionary is served next."""
 
     @property
     def has_waiting(self) -> bool:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.reads.cancellation import Cancellation
 
 IDLE_TIMEOUT_S = 90.0
-"""Longer than the usual refresh interval of a dashboard, because starting a worker takes about half a second."""
+"""How long an idle worker is kept. Starting one takes about 0.5 s, so this exceeds typical dashboard refreshes."""
 
 
 class _Idle(msgspec.Struct, frozen=True):

@@ -40,7 +40,7 @@ _PLAIN_CASTS = {
 
 
 def string(value: str) -> Expr:
-    """Return a text constant."""
+    """Return a constant expression of type text."""
     return Expr(quote(value), TEXT, value)
 
 
@@ -100,7 +100,7 @@ def is_implicit(source: str, target: str) -> bool:
 
 
 def common_type(exprs: Sequence[Expr]) -> Type:
-    """Return the type of a CASE, COALESCE, UNION column or the like, apart from the scale of a numeric."""
+    """Return the common type of the branches of CASE, COALESCE, UNION and the like, ignoring numeric scale."""
     found = "unknown"
     for name in (expr.type.name for expr in exprs if expr.type != UNKNOWN):
         if found != "unknown" and is_implicit(name, found):

@@ -33,7 +33,7 @@ def operand_type(left: Expr, right: Expr) -> Type:
 
 
 def keys(exprs: Sequence[Expr], kind: Type) -> list[str]:
-    """Return expressions that DuckDB compares as PostgreSQL compares the given ones in the type ``kind``."""
+    """Return DuckDB expressions that compare as ``exprs`` would in PostgreSQL after a cast to ``kind``."""
     if kind.name in INTEGERS:  # DuckDB compares integers of different sizes correctly
         return [(casts.cast(expr, kind) if expr.type == UNKNOWN else expr).sql for expr in exprs]
     converted = [casts.cast(expr, kind) for expr in exprs]

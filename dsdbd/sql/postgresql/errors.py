@@ -11,7 +11,7 @@ _MARKED = re.compile(r"<postgresql ([\w ]{1,20})>([^<]*+)</postgresql>")
 
 
 def unsupported(construct: str, advice: str = "") -> SqlError:
-    """Return the error for a construct that is not known to give PostgreSQL's result."""
+    """Return the error for a construct that the dialect cannot translate with the same result as PostgreSQL."""
     message = f"the postgresql dialect does not support {construct}\n" + f"{advice} {SWITCH_DIALECT}".lstrip()
     return SqlError(message, "Not implemented")
 

@@ -182,7 +182,7 @@ class _Select:
                 self._targets += [_Target(one.name, None, one.expr) for one in columns if not one.is_hidden]
             elif name := target.get("name") or column_name(node, subquery_names):
                 self._targets.append(_Target(name, node))
-            else:  # the name is that of a subquery's column
+            else:  # the name comes from a subquery's column
                 expr = self._expressions.translate(node)
                 self._targets.append(_Target(column_name(node, subquery_names), node, expr))
             if len(self._targets) > _MAX_COLUMNS:

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 _PREFIX = "partial:"
 """The name prefix of the columns that the ``parts`` table adds to the measurement's columns."""
 BUCKET = _PREFIX + "bucket"
-"""The column that replaces ``time`` in time steps: any timestamp within the row's time bucket."""
+"""The column that replaces ``time`` in time bucket expressions. It holds a timestamp within the bucket."""
 ROWS = _PREFIX + "rows"
 """The column that holds the number of source rows in each partial result."""
 _COUNT = "(CAST(coalesce(sum({n}), 0) AS BIGINT))"
@@ -81,7 +81,7 @@ class AggregatePushdown(msgspec.Struct, frozen=True):
 
 
 class _Unsupported(Exception):
-    """The SELECT is not on the allow-list. Never shown to a user."""
+    """Raised internally if a SELECT does not qualify for aggregate pushdown. Never shown to a user."""
 
 
 def state_column(position: int, state: str) -> str:

@@ -102,7 +102,7 @@ class AggregateTable(ScannedDataset):
         )
 
     def _is_exact(self, states: AggregateStates) -> bool:
-        """Return False if a sum overflowed, or a time step can change within a bucket."""
+        """Return False if a sum overflowed, or if a time bucket expression can change within a bucket."""
         for name, column in states.columns.items():
             if name.endswith(":wraps") and column.values.any():
                 return False

@@ -53,7 +53,7 @@ class LimitPushdown(msgspec.Struct, frozen=True):
 
 
 class _Unsupported(Exception):
-    """The statement is not on the allow-list. Never shown to a user."""
+    """Raised internally if a statement does not qualify for limit pushdown. Never shown to a user."""
 
 
 def find_limit(tree: Any, tables: Mapping[int, Sequence[Column]]) -> LimitPushdown | None:

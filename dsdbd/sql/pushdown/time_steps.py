@@ -51,9 +51,9 @@ _MIDNIGHT = re.compile(r"([0-9]{4})-[0-9]{2}-[0-9]{2}(?:[ T]00:00(?::00)?(?:Z|\+
 
 
 class TimeStep(msgspec.Struct, frozen=True):
-    """An expression whose value changes only at multiples of ``seconds`` since 1970.
+    """A time bucket expression, whose value changes only at multiples of ``seconds`` since 1970.
 
-    This is true if ``column`` is the time column, and ``steps_are_exact`` is true for ``zones``.
+    This holds only if ``column`` is the time column and ``steps_are_exact`` is true for ``zones``.
     """
 
     seconds: int
@@ -103,7 +103,7 @@ def _truncation(node: Node, session_zone: str) -> TimeStep | None:
 
 
 def _floor(quotient: Node) -> TimeStep | None:
-    """Recognize ``floor(extract(epoch from time) / 300)``, also with the minute or second instead of the epoch."""
+    """Recognize ``floor(extract(epoch from time) / 300)``, and the same form with minute or second."""
     match plain_call(quotient):
         case "/", [dividend, divisor] if (digits := literal(divisor, "INTEGER") or "").isdecimal() and len(digits) < 9:
             match plain_call(dividend):

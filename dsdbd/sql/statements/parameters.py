@@ -47,7 +47,7 @@ class Use(msgspec.Struct, kw_only=True):
     offset: int
     """The position of the first occurrence in the statement."""
     role: int
-    """Uses with the same role have the same position in expressions that differ only in their parameters."""
+    """Identifies a group of uses that have the same position in expressions differing only in their parameters."""
     depth: int = 0
     reached: str = ""
     """The marker that the binder resolves just before this use. It is empty if the use is not in an expression."""
@@ -175,7 +175,7 @@ class _Place(NamedTuple):
     position: tuple[object, ...]
     """The keys that lead from the parent, or else from the container, to the node."""
     query: int
-    """Identifies the innermost query, in which equal expressions have equal types."""
+    """The ID of the innermost enclosing query. Within one query, equal expressions have equal types."""
     depth: int
     is_table_argument: bool = False
 

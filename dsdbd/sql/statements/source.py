@@ -59,7 +59,7 @@ class Source:
             pairs = itertools.pairwise(self.tokens())
             starts = [one.start for word, one in pairs if word.kind is Kind.WORD and word.value in _BEFORE_TABLE]
         else:
-            # The offset of ``alias: table`` is that of the alias.
+            # For ``alias: table``, the parser reports the offset of the alias.
             head = list(itertools.islice(self.tokens(name.start), 3))
             if len(head) == 3 and (head[1].kind, head[1].value) == (Kind.SYMBOL, ":") and head[2].value != ":":
                 starts = [head[2].start]

@@ -150,10 +150,10 @@ class Binder:
         return found
 
     def _with_exact_names(self, bound: BoundStatement) -> BoundStatement:
-        """Return the statement in which a column name refers to the column with exactly that spelling.
+        """Rewrite the statement so that column names match case-sensitively.
 
-        If the statement is not valid in that form, it relies on ignoring case, as in a UNION of ``temp`` and ``Temp``.
-        Then only the columns within one table are distinguished.
+        If the rewritten statement is invalid, the original relies on case-insensitive matching, as in a UNION of
+        ``temp`` and ``Temp``. In that case, only columns within the same table are distinguished by case.
         """
         tables = [table.columns for table in bound.tables]
         within, across = (renamed_columns(tables, across_tables=flag) for flag in (False, True))
@@ -168,7 +168,7 @@ class Binder:
     def _renamed(
         self, bound: BoundStatement, new_names: Mapping[str, str], numbered: Collection[str]
     ) -> BoundStatement:
-        """Apply the new names that the statement uses. ``numbered`` has the names that collide within a table."""
+        """Apply the column renames that the statement uses. ``numbered`` has the names that collide in a table."""
         edits, used = rename_identifiers(Source(bound.written), new_names, bound.edits.values())
         # If the statement also uses a numbered name itself, both spellings mean the same column.
         restored = {old: new for old, new in used.items() if new.lower() not in bound.statement.columns}

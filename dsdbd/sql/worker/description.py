@@ -46,7 +46,7 @@ _TYPES = {
     "BIGINT": _Type(pa.int64(), 1),
     "FLOAT": _Type(pa.float32(), 1.0),
     "DOUBLE": _Type(pa.float64(), 1.0),
-    # Clients are only told "numeric", so a value keeps all its digits.
+    # The type is reported as "numeric" without a scale, so values keep all their digits.
     "DECIMAL": _Type(pa.decimal128(38), Decimal("1.000")),
     "BLOB": _Type(pa.binary(), b""),
     "UUID": _Type(pa.uuid(), uuid.UUID(int=0)),

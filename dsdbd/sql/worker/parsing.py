@@ -42,7 +42,7 @@ def parse(parser: duckdb.DuckDBPyConnection, text: str) -> Statement:
 
 
 def _reject(parser: duckdb.DuckDBPyConnection, text: str, tree: dict[str, Any]) -> NoReturn:
-    """Raise the error for a text that has no syntax tree. DuckDB only serializes queries."""
+    """Raise the error for a statement that has no syntax tree. DuckDB serializes only queries."""
     with sql_error(text):
         statements = parser.extract_statements(text)
     for statement in statements:

@@ -55,7 +55,7 @@ class _Server:
         self._instance = Instance(setup.limits, setup.temp_dir, "duckdb", self.functions)
 
     def execute(self, command: protocol.Command) -> protocol.Frame:
-        """Execute a statement and return the message that ends it."""
+        """Execute a statement and return its final message."""
         self._daemon.begin_statement()
         try:
             self._switch_to(command.client)
