@@ -49,7 +49,7 @@ class Shelf(Generic[_Item]):
             raise PgsqlError(
                 SqlState.OUT_OF_MEMORY,
                 f"the {self._what}s of a connection are limited to {limit}",
-                "Close the ones that you no longer need.",
+                "Close any that you no longer need.",
             )
         self._items[name] = item, size_bytes
         self._size_bytes += size_bytes
