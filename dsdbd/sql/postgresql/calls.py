@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from dsdbd.sql.catalog.functions import FUNCTIONS as CATALOG_FUNCTIONS
 from dsdbd.sql.postgresql import aggregates, casts, strings
 from dsdbd.sql.postgresql.datetimes import define_datetimes, series
-from dsdbd.sql.postgresql.environment import CatalogStatement
+from dsdbd.sql.postgresql.environment import CatalogStatement, Environment
 from dsdbd.sql.postgresql.errors import bad_argument, fail, invalid, unsupported
 from dsdbd.sql.postgresql.numbers import define_numbers
 from dsdbd.sql.postgresql.parser import Node, names
+from dsdbd.sql.postgresql.scopes import Scope
 from dsdbd.sql.postgresql.signatures import Signatures
 from dsdbd.sql.postgresql.types import (
     INT8,
@@ -27,15 +28,28 @@ from dsdbd.sql.postgresql.types import (
     repeatable,
 )
 
-if TYPE_CHECKING:
-    from dsdbd.sql.postgresql.expressions import Expressions
-
 _INTERVAL_PARAMETERS = ("years", "months", "weeks", "days", "hours", "mins", "secs")
 _FRAME_UNITS = {0x2: "RANGE", 0x4: "ROWS", 0x8: "GROUPS"}
 _FRAME_STARTS = {0x20: "UNBOUNDED PRECEDING", 0x200: "CURRENT ROW", 0x800: "{} PRECEDING", 0x2000: "{} FOLLOWING"}
 _FRAME_ENDS = {0x100: "UNBOUNDED FOLLOWING", 0x400: "CURRENT ROW", 0x1000: "{} PRECEDING", 0x4000: "{} FOLLOWING"}
 _FRAME_EXCLUSIONS = {0x8000: " EXCLUDE CURRENT ROW", 0x10000: " EXCLUDE GROUP", 0x20000: " EXCLUDE TIES"}
 """The bits of ``frameOptions``; the lowest bit is set if the window has a frame clause."""
+
+
+class ExpressionTranslator(Protocol):
+    """Translates the arguments and clauses of a function call. ``expressions.Expressions`` implements it."""
+
+    environment: Environment
+    scope: Scope
+
+    def translate(self, node: Node) -> Expr:
+        """Translate an expression."""
+
+    def translate_all(self, nodes: Sequence[Node]) -> list[Expr]:
+        """Translate a list of expressions."""
+
+    def condition(self, node: Node) -> Expr:
+        """Translate an expression that must be a boolean."""
 
 
 def _scalars() -> Signatures:
@@ -91,7 +105,7 @@ def function_name(fields: Node) -> str:
     return name
 
 
-def rows_of(expressions: Expressions, fields: Node) -> Expr | None:
+def rows_of(expressions: ExpressionTranslator, fields: Node) -> Expr | None:
     """Return the rows of a set-returning function as an array, or None if the call is of another kind of function."""
     name = function_name(fields)
     if name != "unnest" and name not in SETS.overloads:
@@ -104,7 +118,7 @@ def rows_of(expressions: Expressions, fields: Node) -> Expr | None:
     return arguments[0]
 
 
-def translate_call(expressions: Expressions, fields: Node) -> Expr:
+def translate_call(expressions: ExpressionTranslator, fields: Node) -> Expr:
     """Translate a ``FuncCall``."""
     name, nodes = function_name(fields), fields.get("args", ())
     if name in aggregates.AGGREGATES or name in aggregates.WINDOW_FUNCTIONS:
@@ -149,7 +163,7 @@ def _user_function(name: str, arguments: Sequence[Expr], parameters: Sequence[st
     return Expr(f"{identifier(name)}({', '.join(one.sql for one in converted)})", from_duckdb(result))
 
 
-def _aggregate(expressions: Expressions, name: str, fields: Node) -> Expr:
+def _aggregate(expressions: ExpressionTranslator, name: str, fields: Node) -> Expr:
     over = f" OVER ({_window(expressions, fields['over'])})" if "over" in fields else ""
     sorts = [node["SortBy"] for node in fields.get("agg_order", ())]
     expressions.scope.aggregate_depth += not over
@@ -188,7 +202,7 @@ def _aggregate(expressions: Expressions, name: str, fields: Node) -> Expr:
     return aggregates.aggregate(name, arguments, aggregates.Call(call.is_distinct, order_by(terms), call.suffix))
 
 
-def _row_marker(expressions: Expressions, nodes: Sequence[Node]) -> Expr | None:
+def _row_marker(expressions: ExpressionTranslator, nodes: Sequence[Node]) -> Expr | None:
     """For the argument ``measurement.*``, return the time column, which is NULL only if an outer join has no row."""
     path = names(nodes[0].get("ColumnRef", {}).get("fields", ())) if len(nodes) == 1 else ()
     if len(path) < 2 or path[-1]:
@@ -234,7 +248,7 @@ def order_by(terms: Sequence[str]) -> str:
     return f" ORDER BY {', '.join(terms)}" if terms else ""
 
 
-def _window(expressions: Expressions, window: Node) -> str:
+def _window(expressions: ExpressionTranslator, window: Node) -> str:
     if "name" in window:  # OVER w
         window = _named_window(expressions, window["name"])
     if "refname" in window:
@@ -258,7 +272,7 @@ def _window(expressions: Expressions, window: Node) -> str:
     return f"{text} {unit} BETWEEN {start.format(first)} AND {end.format(last)}{exclusion}"
 
 
-def _named_window(expressions: Expressions, name: str) -> Node:
+def _named_window(expressions: ExpressionTranslator, name: str) -> Node:
     if name not in expressions.scope.windows:
         raise invalid(f'window "{name}" does not exist')
     return expressions.scope.windows[name]

@@ -9,108 +9,37 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 import duckdb
-import msgspec
 import pyarrow as pa
 
-from dsdbd.query import MeasurementSchema, decode_schema
+from dsdbd.query import decode_schema
 from dsdbd.sql import protocol
 from dsdbd.sql.answer import SqlError
 from dsdbd.sql.pushdown.limit_pushdown import find_limit
 from dsdbd.sql.statements.exact_names import rename_identifiers
 from dsdbd.sql.statements.explain import split_explain
-from dsdbd.sql.statements.first_last import has_unordered_call, may_need_order, order_by_time, restore_name
+from dsdbd.sql.statements.first_last import has_unordered_call, may_need_order, order_by_time
 from dsdbd.sql.statements.source import Source
-from dsdbd.sql.statements.statement import Edit, Statement, TableName, edited, folded, quoted
+from dsdbd.sql.statements.statement import Edit, Statement, TableName, edited, folded
 from dsdbd.sql.statements.tokens import Kind
 from dsdbd.sql.tables.dataset import Measurement
-from dsdbd.sql.tables.table import Column, MeasurementTable, columns_of, omitted_columns, renamed_columns
+from dsdbd.sql.tables.table import Column, MeasurementTable, columns_of, renamed_columns
 from dsdbd.sql.worker.advice import table_advice
+from dsdbd.sql.worker.bound_statement import BoundStatement, BoundTable
 from dsdbd.sql.worker.catalog_access import table_names, translate_catalog_statement
 from dsdbd.sql.worker.daemon_link import RequestFailed
 from dsdbd.sql.worker.dialect import translate_query
-from dsdbd.sql.worker.instance import SCHEMA_PREFIX
 from dsdbd.sql.worker.parameter_values import wider_casts
 from dsdbd.sql.worker.temporal_literals import literal_edits
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping, Sequence
 
-    from dsdbd.sql.postgresql.translation import Translation
     from dsdbd.sql.worker.daemon_link import DaemonLink
     from dsdbd.sql.worker.instance import Instance, Parameters
 
 _FIRST_TABLE = re.compile(r'\b(?:FROM|from) "?((?!time\b)\w++)"?+(?![.()])')
 """Guesses the first table name, so that its lookup can overlap with parsing. A wrong guess is harmless."""
 _MAX_GUESSED_CHARS = 2_000
-_VIEW_SCHEMA = re.compile(rf"\b{SCHEMA_PREFIX}\d+\.")
-
-
-class BoundTable(msgspec.Struct, frozen=True):
-    """A measurement that a statement references."""
-
-    name: TableName
-    measurement: Measurement
-    schema: MeasurementSchema
-    columns: tuple[Column, ...]
-
-
-class BoundStatement(msgspec.Struct, kw_only=True):
-    """A statement whose table names have been resolved, with the edits that turn it into a DuckDB query."""
-
-    explain: str
-    """EXPLAIN with its options, or an empty string."""
-    written: str
-    """The query after all translations. The offsets of ``statement`` and ``edits`` refer to this text."""
-    is_translated: bool
-    """Whether ``written`` differs from the client's text, so that error positions do not apply."""
-    statement: Statement
-    relations: Mapping[str, Any]
-    """The relations of PostgreSQL's catalogs that the statement references, by name."""
-    tables: list[BoundTable]
-    edits: dict[int, Edit]
-    """The edits that replace table names with views, by offset."""
-    order_edits: list[Edit] = []
-    """The edits that order ``first`` and ``last``."""
-    renamed: Mapping[str, str] = {}
-    """The replacements of identifiers and literals, by their original text."""
-    translation: Translation | None = None
-    """The translation from the postgresql dialect, which determines the names and types of the result columns."""
-
-    @property
-    def all_edits(self) -> list[Edit]:
-        """The edits that turn ``written`` into the query for DuckDB."""
-        return [*self.edits.values(), *self.order_edits]
-
-    @property
-    def query(self) -> str:
-        """The query for DuckDB, without EXPLAIN."""
-        return edited(self.written, self.all_edits)
-
-    @property
-    def text(self) -> str:
-        """The complete statement for DuckDB, including any EXPLAIN prefix."""
-        return self.explain + self.query
-
-    def warning(self) -> str:
-        """Return a warning if the statement reads a field without the columns for its other types."""
-        used = self.statement.columns
-        for table in self.tables:
-            if table.schema.mixed_fields and (omitted := omitted_columns(table.columns, used)):
-                return (
-                    f'a field of "{table.measurement.name}" has had several types, and its column is NULL for values '
-                    f"of another type; these values are in {', '.join(map(quoted, omitted))}"
-                )
-        return ""
-
-    def shown_column(self, name: str) -> str:
-        """Return the name that a result column would have without the edits."""
-        return self.shown(restore_name(name) if self.order_edits else name)
-
-    def shown(self, text: str) -> str:
-        """Return a column name or an error message without the names that binding has introduced."""
-        for written, name in self.renamed.items():
-            text = re.sub(rf"(?<!\w){re.escape(name)}(?!\w)", written.replace("\\", r"\\"), text)
-        return _VIEW_SCHEMA.sub("", text) if SCHEMA_PREFIX in text else text
 
 
 class Binder:

@@ -26,7 +26,7 @@ from dsdbd.sql.worker.parameter_types import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from dsdbd.sql.worker.binding import BoundStatement
+    from dsdbd.sql.worker.bound_statement import BoundStatement
     from dsdbd.sql.worker.instance import Instance
 
 

@@ -19,7 +19,7 @@ from dsdbd.sql.worker.temporal_literals import is_unusual_temporal
 
 if TYPE_CHECKING:
     from dsdbd.sql.literals.timestamps import Context
-    from dsdbd.sql.worker.binding import BoundStatement
+    from dsdbd.sql.worker.bound_statement import BoundStatement
     from dsdbd.sql.worker.instance import Instance, Parameters
 
 _FRACTION = re.compile(r"[+-]?+(?:\d{0,38}+\.\d{1,38}+(?:[eE][+-]?\d\d?)?|\d{1,38}+[eE]-\d\d?)", re.ASCII)

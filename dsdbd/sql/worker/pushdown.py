@@ -11,7 +11,7 @@ from dsdbd.sql.statements.source import Source
 from dsdbd.sql.statements.statement import edited
 
 if TYPE_CHECKING:
-    from dsdbd.sql.worker.binding import BoundStatement
+    from dsdbd.sql.worker.bound_statement import BoundStatement
     from dsdbd.sql.worker.daemon_link import DaemonLink
     from dsdbd.sql.worker.instance import Instance
 

@@ -23,7 +23,7 @@ from dsdbd.sql.worker.pushdown import keeps_column_names, pushed_down
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from dsdbd.sql.worker.binding import BoundStatement
+    from dsdbd.sql.worker.bound_statement import BoundStatement
     from dsdbd.sql.worker.daemon_link import DaemonLink
     from dsdbd.sql.worker.instance import Instance, Parameters
 

@@ -16,7 +16,7 @@ from dsdbd.sql.worker.parameter_types import TEMPORAL, infer_tree_types
 
 if TYPE_CHECKING:
     from dsdbd.sql.literals.timestamps import Context
-    from dsdbd.sql.worker.binding import BoundStatement
+    from dsdbd.sql.worker.bound_statement import BoundStatement
     from dsdbd.sql.worker.instance import Instance
 
 _COMMON = re.compile(

@@ -1,0 +1,90 @@
+"""The result of binding a statement: its resolved tables, and the edits that turn it into a DuckDB query."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from dsdbd.query import MeasurementSchema
+from dsdbd.sql.statements.first_last import restore_name
+from dsdbd.sql.statements.statement import Edit, Statement, TableName, edited, quoted
+from dsdbd.sql.tables.dataset import Measurement
+from dsdbd.sql.tables.table import Column, omitted_columns
+from dsdbd.sql.worker.instance import SCHEMA_PREFIX
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from dsdbd.sql.postgresql.translation import Translation
+
+_VIEW_SCHEMA = re.compile(rf"\b{SCHEMA_PREFIX}\d+\.")
+
+
+class BoundTable(msgspec.Struct, frozen=True):
+    """A measurement that a statement references."""
+
+    name: TableName
+    measurement: Measurement
+    schema: MeasurementSchema
+    columns: tuple[Column, ...]
+
+
+class BoundStatement(msgspec.Struct, kw_only=True):
+    """A statement whose table names have been resolved, with the edits that turn it into a DuckDB query."""
+
+    explain: str
+    """EXPLAIN with its options, or an empty string."""
+    written: str
+    """The query after all translations. The offsets of ``statement`` and ``edits`` refer to this text."""
+    is_translated: bool
+    """Whether ``written`` differs from the client's text, so that error positions do not apply."""
+    statement: Statement
+    relations: Mapping[str, Any]
+    """The relations of PostgreSQL's catalogs that the statement references, by name."""
+    tables: list[BoundTable]
+    edits: dict[int, Edit]
+    """The edits that replace table names with views, by offset."""
+    order_edits: list[Edit] = []
+    """The edits that order ``first`` and ``last``."""
+    renamed: Mapping[str, str] = {}
+    """The replacements of identifiers and literals, by their original text."""
+    translation: Translation | None = None
+    """The translation from the postgresql dialect, which determines the names and types of the result columns."""
+
+    @property
+    def all_edits(self) -> list[Edit]:
+        """The edits that turn ``written`` into the query for DuckDB."""
+        return [*self.edits.values(), *self.order_edits]
+
+    @property
+    def query(self) -> str:
+        """The query for DuckDB, without EXPLAIN."""
+        return edited(self.written, self.all_edits)
+
+    @property
+    def text(self) -> str:
+        """The complete statement for DuckDB, including any EXPLAIN prefix."""
+        return self.explain + self.query
+
+    def warning(self) -> str:
+        """Return a warning if the statement reads a field without the columns for its other types."""
+        used = self.statement.columns
+        for table in self.tables:
+            if table.schema.mixed_fields and (omitted := omitted_columns(table.columns, used)):
+                return (
+                    f'a field of "{table.measurement.name}" has had several types, and its column is NULL for values '
+                    f"of another type; these values are in {', '.join(map(quoted, omitted))}"
+                )
+        return ""
+
+    def shown_column(self, name: str) -> str:
+        """Return the name that a result column would have without the edits."""
+        return self.shown(restore_name(name) if self.order_edits else name)
+
+    def shown(self, text: str) -> str:
+        """Return a column name or an error message without the names that binding has introduced."""
+        for written, name in self.renamed.items():
+            text = re.sub(rf"(?<!\w){re.escape(name)}(?!\w)", written.replace("\\", r"\\"), text)
+        return _VIEW_SCHEMA.sub("", text) if SCHEMA_PREFIX in text else text
