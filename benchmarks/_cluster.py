@@ -1,4 +1,4 @@
-"""Helpers for benchmarks of real clusters: report lines, processor time, load processes and the database."""
+"""Helpers for cluster benchmarks: report output, CPU time, load generator processes and database creation."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ _BODY_ROWS = 5_000
 
 
 def print_line(*words: str) -> None:
-    """Print one line of the report at once, because a later round may fail."""
+    """Print and flush one line of the report, so that it is not lost if a later round fails."""
     sys.stdout.write(" ".join(words) + "\n")
     sys.stdout.flush()
 
 
 def cpu_s(daemon: Daemon) -> float:
-    """Processor time that a daemon has used, in seconds."""
+    """Return the CPU time that a daemon has used, in seconds."""
     assert daemon.process is not None
     fields = Path(f"/proc/{daemon.process.pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
@@ -43,7 +43,10 @@ def create_database(nodes: list[Daemon], replicas: int) -> None:
 
 
 def start_process(function: Any, *arguments: Any) -> tuple[multiprocessing.Process, Pipe]:
-    """Run a function in a process of its own; returns the process and a pipe, whose other end is its first argument."""
+    """Run a function in a separate process, and return the process and a pipe to it.
+
+    The function receives the other end of the pipe as its first argument.
+    """
     ours, theirs = multiprocessing.Pipe()
     process = multiprocessing.Process(target=function, args=(theirs, *arguments), daemon=True)
     process.start()
@@ -51,7 +54,10 @@ def start_process(function: Any, *arguments: Any) -> tuple[multiprocessing.Proce
 
 
 def write_at_full_speed(pipe: Pipe, address: str, workload: Workload, connections: int, seconds: float) -> None:
-    """Write to one node for ``seconds``, as the function of a process; sends "ready", waits for "go", sends figures."""
+    """Write to one node as fast as possible for ``seconds``. This function runs in a child process.
+
+    It sends "ready" on the pipe, waits for "go", and finally sends the load statistics.
+    """
     host, port = address.rsplit(":", 1)
     bodies = list(cpu_bodies(workload, _BODY_ROWS))
     pipe.send("ready")

@@ -1,4 +1,4 @@
-"""What programs share that compare systems: the machine, the systems, an end without servers left behind, results."""
+"""Helpers for benchmarks that compare systems: host details, system selection, shutdown and result files."""
 
 from __future__ import annotations
 
@@ -17,15 +17,16 @@ if TYPE_CHECKING:
 
 
 def print_progress(text: str) -> None:
-    """Print a line of progress."""
+    """Print a timestamped progress message to standard error."""
     sys.stderr.write(f"{time.strftime('%H:%M:%S')} {text}\n")
     sys.stderr.flush()
 
 
 def end_servers_when_terminated() -> None:
-    """Let Ctrl+C and SIGTERM leave the blocks of all servers, which end them; a second signal does not break that off.
+    """Make Ctrl+C and SIGTERM raise SystemExit, so that the context managers stop all servers.
 
-    Otherwise they go on when a time limit ends the program.
+    Otherwise the servers would keep running when a time limit terminates the benchmark. Further signals are ignored
+    during the cleanup.
     """
     numbers = (signal.SIGINT, signal.SIGTERM)
 
@@ -39,7 +40,10 @@ def end_servers_when_terminated() -> None:
 
 
 def installed_systems(names: str) -> tuple[str, ...]:
-    """Select the systems that are installed; reports missing ones, and exits for an unknown name or if none is left."""
+    """Return the requested systems that are installed, and report the missing ones.
+
+    Exit if a name is unknown or if none of the systems is installed.
+    """
     chosen = names.split(",")
     if strange := set(chosen) - set(SYSTEMS):
         sys.exit(f"no system is called {min(strange)}; there are {', '.join(SYSTEMS)}")
@@ -51,7 +55,7 @@ def installed_systems(names: str) -> tuple[str, ...]:
 
 
 def machine() -> dict[str, Any]:
-    """Describe the machine and the versions on which the figures depend, and print its load."""
+    """Return the host details and versions that affect the results, and print the load average."""
     found = {
         "processors": os.cpu_count(),
         "kernel": platform.release(),
@@ -64,7 +68,7 @@ def machine() -> dict[str, Any]:
 
 
 def write_results(directory: Path, name: str, document: dict[str, Any], text: str) -> None:
-    """Write the figures as ``NAME.json`` and the report as ``NAME.md``, and print the report."""
+    """Write the results to ``NAME.json`` and the report to ``NAME.md``, and print the report."""
     directory.mkdir(parents=True, exist_ok=True)
     (directory / f"{name}.json").write_text(json.dumps(document, indent=1))
     (directory / f"{name}.md").write_text(text)

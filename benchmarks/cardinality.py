@@ -1,10 +1,11 @@
-"""Compares databases with many series: writes, memory, disk, restarts and queries.
+"""Compare databases at high series cardinality: writes, memory, disk usage, restarts and queries.
 
     python -m benchmarks.cardinality [--series 1000000] [--points 3] [--systems dsdb,influxdb,victoria-metrics]
 
-Each system gets the same rows: first one of every series, then the other points of each. After the last row it is
-killed with kill -9 at once (VictoriaMetrics after its flush), started again, left without requests until all files are
-flushed and merged, stopped and started once more, and queried. Prints a table, writes cardinality-SERIES.json, .md.
+Each system receives the same rows: first one point per series, then the remaining points. Immediately after the last
+row, the server is killed with kill -9 (VictoriaMetrics is flushed first). It is then restarted, left idle until all
+files are flushed and compacted, restarted cleanly, and queried. Prints a table and writes cardinality-SERIES.json and
+cardinality-SERIES.md.
 """
 
 from __future__ import annotations
@@ -35,12 +36,12 @@ _CONNECTIONS = 2
 _INTERVAL_S = 60
 _HOT_RUNS = 3
 _KINDS = 1_000
-"""Values of the tag ``kind``."""
+"""The number of distinct values of the tag ``kind``."""
 
 
 @dataclass(frozen=True)
 class CardinalityQuery:
-    """One query in InfluxQL and for the Prometheus API: path and parameters, None if it has no equivalent."""
+    """A query in InfluxQL, with the path and parameters of the equivalent Prometheus API request, if there is one."""
 
     name: str
     influxql: str
@@ -48,7 +49,7 @@ class CardinalityQuery:
 
 
 def cardinality_queries(series: int, points: int) -> list[CardinalityQuery]:
-    """The queries that every system answers."""
+    """Return the queries that are run on every system."""
     end_ms = START_NS // 10**6 + points * _INTERVAL_S * 1000 - 1
     span_s = points * _INTERVAL_S
 
@@ -99,7 +100,7 @@ def cardinality_queries(series: int, points: int) -> list[CardinalityQuery]:
 
 
 def run_query(system: System, connection: Connection, query: CardinalityQuery) -> bytes | None:
-    """Run a query; None if the system has no equivalent."""
+    """Run a query and return the response body, or None if the system has no equivalent query."""
     if isinstance(system, InfluxApi):
         return system.get_result(connection, system.influxql_path(query.influxql), query.name)
     if query.prometheus is None:
@@ -109,7 +110,7 @@ def run_query(system: System, connection: Connection, query: CardinalityQuery) -
 
 
 def comparable(answer: bytes) -> Any:
-    """Convert an answer of either API to a list of tag values, or to numbers by the value of ``kind``."""
+    """Convert an InfluxDB or Prometheus response to a list of tag values, or to numbers keyed by ``kind``."""
     document = json.loads(answer)
     if "results" not in document:
         data = document["data"]
@@ -125,7 +126,7 @@ def comparable(answer: bytes) -> Any:
 def measure(
     system: System, worker: Worker, series: int, points: int, answers: dict[tuple[str, str], bytes]
 ) -> dict[str, float]:
-    """Measure one system; returns its figures by name."""
+    """Benchmark one system and return its results by name."""
     found: dict[str, float] = {}
 
     def record(name: str, value: float) -> None:
@@ -143,7 +144,7 @@ def measure(
     record("memory after writing, bytes a series", (used.rss_bytes - empty_bytes) / series)
     record("memory while writing, highest, bytes", used.peak_rss_bytes)
     if not system.durable:
-        system.settle()  # it would lose rows, and then answer about fewer
+        system.settle()  # otherwise it would lose rows, and the queries would read less data
     system.kill()
     record("start after kill -9, s", system.start())
     record("written out and merged after, s", system.settle())
@@ -170,7 +171,7 @@ def measure(
 
 
 def compare(systems: tuple[str, ...], names: list[str], answers: dict[tuple[str, str], bytes]) -> list[str]:
-    """Describe the answers that differ from those of the first system."""
+    """Describe the query results that differ from the results of the first system."""
     found = []
     for name in names:
         given = [system for system in systems if (system, name) in answers]
@@ -188,7 +189,7 @@ def compare(systems: tuple[str, ...], names: list[str], answers: dict[tuple[str,
 
 
 def main() -> None:
-    """Measure, print and write."""
+    """Run the benchmark, print the report and write the result files."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--series", type=int, default=1_000_000)
     parser.add_argument("--points", type=int, default=3, help="of each series, at least 2")

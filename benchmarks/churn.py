@@ -85,7 +85,7 @@ def _remote_write(series: list[_Series], time_s: int, value: int) -> bytes:
 
 @dataclass
 class _Client:
-    """Writes the points. ``counts`` and ``sums`` are what must be stored, by hour and generation."""
+    """The client that writes the points. ``counts`` and ``sums`` are the expected totals by hour and generation."""
 
     node: Daemon
     options: argparse.Namespace

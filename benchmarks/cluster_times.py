@@ -1,8 +1,8 @@
-"""Measures the times of a cluster's start, join and fail-over after kill -9, and the processor use of idle nodes.
+"""Measure a cluster's startup time, join time, failover time after kill -9, and the CPU usage of idle nodes.
 
     python -m benchmarks.cluster_times [--rounds 5] [--idle-s 10]
 
-Starts real daemons on loopback in a temporary directory and prints one line per figure.
+Starts real daemons on loopback in a temporary directory and prints one line per result.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ if TYPE_CHECKING:
 
 
 def median_max(values_s: list[float]) -> str:
-    """Median and maximum of durations, as text."""
+    """Format the median and the maximum of a list of durations."""
     return f"median {statistics.median(values_s):.2f} s, max {max(values_s):.2f} s ({len(values_s)} rounds)"
 
 
 def start_times(root: Path, rounds: int) -> list[float]:
-    """Seconds from the start of a process to ``/ready`` of a new single node."""
+    """Return, for each round, the seconds from process start until a new single node reports ``/ready``."""
     taken_s: list[float] = []
     for number in range(rounds):
         single = Cluster(root / f"single{number}")
@@ -44,7 +44,7 @@ def start_times(root: Path, rounds: int) -> list[float]:
 
 
 def join_times(daemons: list[Daemon]) -> tuple[list[float], list[float]]:
-    """Seconds until a joining node is ready, from the start of its process and from its log event ``listening``."""
+    """Return the seconds until each joining node is ready, from process start and from the ``listening`` event."""
     whole_s: list[float] = []
     own_s: list[float] = []
     for daemon in daemons:
@@ -59,7 +59,7 @@ def join_times(daemons: list[Daemon]) -> tuple[list[float], list[float]]:
 
 
 def failover_times(cluster: Cluster, rounds: int) -> list[float]:
-    """Seconds from kill -9 of the leader until another node reports that it leads."""
+    """Return, for each round, the seconds from kill -9 of the leader until another node is the leader."""
     taken_s: list[float] = []
     for _ in range(rounds):
         leader = cluster.leader()
@@ -74,7 +74,7 @@ def failover_times(cluster: Cluster, rounds: int) -> list[float]:
 
 
 def idle_shares(cluster: Cluster, idle_s: float) -> list[float]:
-    """Percent of one processor that each node uses without requests."""
+    """Return the CPU usage of each idle node, as a percentage of one core."""
     time.sleep(3)
     before = [cpu_s(daemon) for daemon in cluster.running()]
     began_s = time.monotonic()
@@ -85,7 +85,7 @@ def idle_shares(cluster: Cluster, idle_s: float) -> list[float]:
 
 
 def main() -> None:
-    """Measure and print."""
+    """Run the benchmark and print the results."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--idle-s", type=float, default=10.0)

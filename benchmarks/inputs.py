@@ -1,14 +1,16 @@
-"""Measure the inputs for Graphite over TCP and line protocol over UDP, beside InfluxDB, and count what was lost.
+"""Compare the Graphite (TCP) and line protocol (UDP) inputs with InfluxDB's, and count lost points.
 
     python -m benchmarks.inputs [--rates 200000,0] [--seconds 10] [--names 1000] [--only graphite,udp]
 
-One process sends on one connection, so many lines a second or, with the rate 0, as fast as it can. A fresh server of
-each system gets each load:
-    graphite   lines over TCP, whose names a template takes apart: ten measurements
-    names      the same lines without a template: each name is a measurement
+One process sends on one connection, at the given number of lines per second, or as fast as possible if the rate is 0.
+Each load runs on a fresh server of each system:
+
+    graphite   lines over TCP, whose names a template splits into ten measurements
+    names      the same lines without a template, so that each name is a measurement
     udp        the same points as line protocol, in datagrams of up to 1,400 bytes
-Then the points that are stored are counted, and compared with what was sent and with what the server says it lost.
-"stored after" is the time between the last line that was sent and the last that was stored; batches wait for a second.
+
+The stored points are then counted and compared with the number sent and with the losses that the server reports.
+"stored after" is the delay between sending and storing the last line; a partial batch waits for one second.
 """
 
 from __future__ import annotations
@@ -34,13 +36,13 @@ if TYPE_CHECKING:
 LOADS = ("graphite", "names", "udp")
 _START_S = 1_767_225_600
 _METRICS = 10
-"""Names of one host, and with the template the number of measurements."""
+"""The number of metric names per host, which is also the number of measurements when the template is used."""
 _ROUNDS = 16
-"""Values of so many rounds are made; then they come again, with other times."""
+"""The number of rounds of random values that are generated. They are then reused with later timestamps."""
 _DATAGRAM_BYTES = 1_400
 _TICK_S = 0.005
 _QUIET_S = 3.0
-"""Nothing more comes when the count of stored points has not grown for so long."""
+"""Ingestion is considered finished when the number of stored points has not grown for this many seconds."""
 _SECTIONS = """
 [[graphite]]
 enabled = true
@@ -55,7 +57,7 @@ database = "benchmark"
 
 
 class _Listening(InfluxApi):
-    """A server that also listens for Graphite and for datagrams of line protocol, on one port."""
+    """A server that also has a Graphite listener and a UDP line protocol listener, on the same port number."""
 
     input_port = 0
     has_template = True
@@ -69,26 +71,26 @@ class _Listening(InfluxApi):
         return command
 
     def stored(self) -> int:
-        """The points in the database."""
+        """Return the number of points in the database."""
         counted = self.statement("SELECT count(value) FROM /.*/").get("series", [])
         return sum(series["values"][0][1] for series in counted)
 
     def counters(self, name: str) -> dict[str, int]:
-        """What the server says about a listener."""
+        """Return the SHOW STATS counters of a listener."""
         found = [one for one in self.statement("SHOW STATS").get("series", []) if one["name"] == name]
         return {} if not found else dict(zip(found[0]["columns"], found[0]["values"][0], strict=True))
 
 
 class ListeningDsdb(_Listening, Dsdb):
-    """The daemon of this project."""
+    """A DSDB server with the Graphite and UDP listeners enabled."""
 
 
 class ListeningInfluxdb(_Listening, Influxdb):
-    """InfluxDB 1.x."""
+    """An InfluxDB 1.x server with the Graphite and UDP listeners enabled."""
 
 
 def rounds(load: str, names: int) -> Iterator[bytes]:
-    """A line of each name, with ``@`` where its time has to be, again and again."""
+    """Yield an endless sequence of rounds, each with one line per name and ``@`` in place of the timestamp."""
     chance = random.Random(5)
     made = []
     for _ in range(_ROUNDS):
@@ -106,7 +108,7 @@ def rounds(load: str, names: int) -> Iterator[bytes]:
 
 
 def packets(load: str, names: int, lines: int) -> list[bytes]:
-    """The lines as they are sent: full datagrams, or pieces of a stream that end anywhere."""
+    """Return the packets to send: datagrams of complete lines for UDP, or arbitrary slices of the stream for TCP."""
     seconds = range(_START_S, _START_S + -(-lines // names))
     body = b"".join(
         made.replace(b"@", str(at).encode()) for at, made in zip(seconds, rounds(load, names), strict=False)
@@ -122,7 +124,7 @@ def packets(load: str, names: int, lines: int) -> list[bytes]:
 
 
 def send(pipe: Pipe, load: str, names: int, lines: int, rate: int, port: int) -> None:
-    """Send all packets at an even rate; the function of a process, which tells how long it took."""
+    """Send all packets at an even rate, and report the elapsed time on the pipe. Runs in a child process."""
     made = packets(load, names, lines)
     per_s = rate * len(made) / lines
     kind = socket.SOCK_DGRAM if load == "udp" else socket.SOCK_STREAM
@@ -140,7 +142,7 @@ def send(pipe: Pipe, load: str, names: int, lines: int, rate: int, port: int) ->
 
 
 def measure(system: _Listening, load: str, names: int, rate: int, seconds: float) -> list[str]:
-    """The row of the table for one load."""
+    """Run one load on one system, and return its row of the result table."""
     lines = int((rate or 200_000) * seconds)
     process, pipe = start_process(send, load, names, lines, rate, system.input_port)
     lines = pipe.recv()

@@ -30,13 +30,13 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
 _START_S = 1_609_718_400
-"""A Monday, on which a weekly shard starts."""
+"""A Monday, so that the data starts at the boundary of a weekly shard."""
 _DAY_S, _WEEK_S, _WEEKS = 86_400, 604_800, 20
 _TIMEOUT_S = 300.0
 
 
 class Batch(NamedTuple):
-    """A request body, and the number and the sum of its values of the integer field ``n``."""
+    """A request body, with the count and the sum of the values of its integer field ``n``."""
 
     body: bytes
     count: int

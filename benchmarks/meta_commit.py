@@ -1,8 +1,8 @@
-"""Measures commit rate and latency of the metadata Raft: three processes on loopback, syncs on a majority.
+"""Measure the commit rate and latency of the metadata Raft group: three processes on loopback, with fsync.
 
-``python -m benchmarks.meta_commit [--size BYTES] [--count N]`` prints a table. The processes are those of
-tests/meta/raft. The last column is the CPU time of all three processes for one command, which hardly depends on other
-load on the machine.
+``python -m benchmarks.meta_commit [--size BYTES] [--count N]`` prints a table. It uses the test processes from
+tests/meta/raft. The last column is the total CPU time of the three processes per command, which is largely independent
+of other load on the host.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ async def cpu_s(processes: Sequence[Process]) -> list[float]:
 
 
 async def measure(directory: Path, size: int, count: int) -> list[str]:
-    """Return the lines of the report."""
+    """Run the benchmark and return the lines of the report."""
     processes = [Process(f"127.0.0.{number}", directory / f"node{number}") for number in (1, 2, 3)]
     try:
         await grow(processes)

@@ -1,14 +1,16 @@
-"""Compare the ways from a running InfluxDB 1.x into DSDB with InfluxDB's own way into another InfluxDB.
+"""Compare the ways to migrate from InfluxDB 1.x to DSDB with a migration from InfluxDB to InfluxDB.
 
     python -m benchmarks.moving [--points 10000000] [--items 1000] [--weeks 52]
 
-One server gets the points of a household; a file has the same points as influx_inspect export writes them, whose own
-time is not counted. Then they are moved into fresh servers:
+A source server is loaded with home automation data, and the same points are written to a file in the format of
+influx_inspect export. The time of that export is not counted. The points are then migrated into fresh servers:
+
     influxdb      influx -import of the file
     dsdb server   dsdb import http://...
     dsdb export   dsdb import of the file
-    dsdb files    dsdb import of the data directory of the server
-Prints the seconds of each, and how they compare with the first.
+    dsdb files    dsdb import of the source server's data directory
+
+Prints the duration of each method, and its ratio to the first.
 """
 
 from __future__ import annotations
@@ -42,7 +44,7 @@ def options() -> argparse.Namespace:
 
 
 def fill(server: Influxdb, workload: Workload, exported: Path) -> None:
-    """Write the points to the server and to a file, and wait until the server has them in files."""
+    """Write the points to the source server and to an export file, and wait until the server has flushed them."""
     server.create_database()
     with server.connect() as connection, exported.open("wb") as file:
         file.write(f"# DDL\nCREATE DATABASE {server.database}\n# DML\n# CONTEXT-DATABASE:{server.database}\n".encode())
@@ -55,7 +57,7 @@ def fill(server: Influxdb, workload: Workload, exported: Path) -> None:
 
 
 def count(server: InfluxApi) -> int:
-    """Number of points of all items. One statement counts values of one type."""
+    """Return the total number of points. Each field type is counted with a separate statement."""
     found = 0
     for field_type in ("float", "string", "boolean"):
         series = server.statement(f"SELECT count(value::{field_type}) FROM /.*/").get("series", ())
@@ -64,14 +66,14 @@ def count(server: InfluxApi) -> int:
 
 
 def run(*words: str | Path) -> None:
-    """Run a command to its end; raises ServerFailed with what it said."""
+    """Run a command to completion. Raise ServerFailed with its output if it fails."""
     done = subprocess.run(list(map(str, words)), capture_output=True, text=True, errors="replace")
     if done.returncode:
         raise ServerFailed(f"{words[0]} ended with {done.returncode}: {done.stdout[-500:]}{done.stderr[-500:]}")
 
 
 def moves(source: Influxdb, exported: Path) -> dict[str, tuple[type[InfluxApi], Callable[[int], None]]]:
-    """By name the server to move into, and what moves everything to a port there."""
+    """Return, for each migration method, the target system and a function that migrates the data to a given port."""
 
     def by_influx(port: int) -> None:
         run("influx", "-host", HOST, "-port", str(port), "-import", "-path", exported)
@@ -88,7 +90,7 @@ def moves(source: Influxdb, exported: Path) -> dict[str, tuple[type[InfluxApi], 
 
 
 def measure(workload: Workload, work: Path) -> dict[str, float]:
-    """Seconds of each way; raises ServerFailed where points are missing afterwards."""
+    """Return the duration of each migration method in seconds. Raise ServerFailed if points are missing afterwards."""
     seconds: dict[str, float] = {}
     with Influxdb(work / "source") as source:
         assert isinstance(source, Influxdb)
@@ -109,13 +111,13 @@ def measure(workload: Workload, work: Path) -> dict[str, float]:
 
 
 def report(seconds: dict[str, float]) -> Sequence[str]:
-    """A table of the figures."""
+    """Return the results as the lines of a Markdown table."""
     rows = [f"| {name} | {found:.1f} | {found / seconds['influxdb']:.2f} |" for name, found in seconds.items()]
     return ["| way | seconds | ratio |", "| --- | --- | --- |", *rows]
 
 
 def main() -> None:
-    """Measure and print."""
+    """Run the benchmark and print the results."""
     asked = options()
     end_servers_when_terminated()
     machine()

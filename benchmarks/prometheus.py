@@ -1,11 +1,12 @@
-"""Compare how fast DSDB, InfluxDB 1.x and VictoriaMetrics take the remote write of Prometheus.
+"""Compare the Prometheus remote write throughput of DSDB, InfluxDB 1.x and VictoriaMetrics.
 
     python -m benchmarks.prometheus [--targets 50] [--scrapes 20] [--samples 500,2000] [--connections 8]
 
-Each target has 1,020 series of 300 metrics with five to seven labels, as an exporter of a machine has. They are sent in
-the order in which Prometheus scrapes them, --samples in a request, over several connections, as Prometheus does when
-one is too slow. The first scrape makes the series and is measured apart.
-Prints samples per second and the processor time of each server for a sample.
+Each target has 1,020 series in 300 metrics with five to seven labels, similar to a node exporter. Samples are sent in
+scrape order, --samples per request, over several connections, as Prometheus does when one connection is too slow. The
+first scrape creates the series and is measured separately.
+
+Prints the samples per second and each server's CPU time per sample.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ def options() -> argparse.Namespace:
 
 
 def all_labels(targets: int) -> Iterator[dict[str, str]]:
-    """The labels of all series: of ten metrics six have one series, two have four and two have ten."""
+    """Yield the labels of every series. Of every ten metrics, six have one series, two have four and two have ten."""
     for target in range(targets):
         common = {"env": "production", "instance": f"web{target}.example.org:9100", "job": "node", "region": "eu-1"}
         for number in range(_METRICS):
@@ -66,7 +67,7 @@ def all_labels(targets: int) -> Iterator[dict[str, str]]:
 
 
 def bodies(series: Sequence[bytes], values: list[float], scrape: int, samples: int) -> Iterator[bytes]:
-    """The requests of a scrape; half of the ``values`` grow, and a tenth are 0."""
+    """Yield the request bodies for one scrape. Some of the ``values`` increase, and a tenth of them remain 0."""
     choose = random.Random(scrape)
     for start in range(0, len(series), samples):
         written = []
@@ -78,7 +79,7 @@ def bodies(series: Sequence[bytes], values: list[float], scrape: int, samples: i
 
 
 def measure(system: System, series: Sequence[bytes], scrapes: int, samples: int, connections: int) -> None:
-    """Send all scrapes, and print the figures of the first and of the others."""
+    """Send all scrapes, and print the results for the first scrape and for the remaining scrapes."""
     path = "/api/v1/write" if isinstance(system, VictoriaMetrics) else f"/api/v1/prom/write?db={system.database}"
     values = [0.0 if place % 10 == 1 else float(place) for place in range(len(series))]
     system.create_database()
@@ -97,7 +98,7 @@ def measure(system: System, series: Sequence[bytes], scrapes: int, samples: int,
 
 
 def send(system: System, requests: Sequence[bytes]) -> None:
-    """Send requests over one connection, each when the last one has its answer."""
+    """Send requests sequentially over one connection, waiting for each response."""
     with system.connect() as connection:
         for request in requests:
             answer = connection.exchange(request)
@@ -107,7 +108,7 @@ def send(system: System, requests: Sequence[bytes]) -> None:
 
 class _Dsdb(Dsdb):
     flush_after = "10m"
-    """The default: Prometheus never pauses, so that rows are written out when there are many of them."""
+    """The default flush interval. Prometheus writes continuously, so flushes are triggered by size instead."""
 
 
 def main() -> int:

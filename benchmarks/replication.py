@@ -1,14 +1,14 @@
-"""Measures the cost of replication: processor time, failing nodes, reads through another node, replacement of a node.
+"""Measure the cost of replication: CPU time, node failures, remote reads, node replacement and encryption.
 
     python -m benchmarks.replication [--only cpu,switch,owner,copy] [--seconds 10] [--hosts 100] [--copy-rows 5000000]
 
-Real daemons on loopback. Prints one line per figure:
+Starts real daemons on loopback and prints one line per result. The parts are:
 
-``cpu``     processor time of all daemons for a row: one node alone, and three nodes with three copies at ``quorum``
-``switch``  one of three nodes is paused, then one is killed, during writes at ``quorum`` and queries
-``owner``   the same queries on the owner of all shards, and on a node without shards
-``copy``    a killed node is replaced by a new one during writes
-``secrecy`` writes at ``quorum`` to three nodes that encrypt what they send each other, and to three that do not
+    cpu      total CPU time per row, on one node and on three nodes with three replicas at quorum
+    switch   one of three nodes is paused, and then one is killed, during quorum writes and queries
+    owner    the same queries on the owner of all shards, and on a node without shards
+    copy     a killed node is replaced by a new node during writes
+    secrecy  quorum writes to three nodes, with and without encryption between the nodes
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ _PARTS = ("cpu", "switch", "owner", "copy", "secrecy")
 
 
 def wait_until_idle(nodes: list[Daemon]) -> None:
-    """Wait until the nodes use almost no processor time, so that late replication and flushes are measured, too."""
+    """Wait until the nodes use almost no CPU time, so that delayed replication and flushes are also measured."""
     deadline_s = time.monotonic() + 60
     while time.monotonic() < deadline_s:
         before_s = sum(map(cpu_s, nodes))
@@ -69,7 +69,7 @@ def wait_until_idle(nodes: list[Daemon]) -> None:
 
 
 def cost_per_row(nodes: list[Daemon], options: argparse.Namespace) -> tuple[float, float]:
-    """Processor time of all nodes for one row, in microseconds, and rows per second."""
+    """Run a write load, and return the total CPU time per row in microseconds and the rows per second."""
     before_s = sum(map(cpu_s, nodes))
     process, pipe = start_process(
         write_at_full_speed, nodes[0].address, Workload(options.hosts, 360), 2, options.seconds
@@ -83,7 +83,7 @@ def cost_per_row(nodes: list[Daemon], options: argparse.Namespace) -> tuple[floa
 
 
 def measure_cpu(root: Path, options: argparse.Namespace) -> None:
-    """Measure the processor time of the same load on one node, and on three nodes with three replicas."""
+    """Measure the CPU time of the same load on one node, and on three nodes with three replicas."""
     found: list[float] = []
     for count in (1, 3):
         cluster = Cluster(root / f"cpu{count}")
@@ -99,7 +99,7 @@ def measure_cpu(root: Path, options: argparse.Namespace) -> None:
 
 
 def measure_secrecy(root: Path, options: argparse.Namespace) -> None:
-    """Measure rate and processor time of the same load with and without encryption between nodes."""
+    """Measure the throughput and CPU time of the same load with and without encryption between nodes."""
     secret = root / "secret"
     secret.write_text("the secret of all nodes of a benchmark")
     secret.chmod(0o600)
@@ -127,7 +127,7 @@ def measure_secrecy(root: Path, options: argparse.Namespace) -> None:
 
 @dataclass
 class Sample:
-    """Start, duration and success of one request."""
+    """The start time, duration and outcome of one request."""
 
     began_s: float
     took_s: float
@@ -135,7 +135,7 @@ class Sample:
 
 
 class RequestLoop:
-    """A thread that sends one request after another and records a sample of each; failed requests are repeated."""
+    """A thread that sends requests sequentially and records a sample for each. Failed requests are retried."""
 
     def __init__(self, node: Daemon, make: Callable[[int], tuple[str, bytes | None]], pause_s: float) -> None:
         self.samples: list[Sample] = []
@@ -145,7 +145,7 @@ class RequestLoop:
         self._thread.start()
 
     def stop(self) -> list[Sample]:
-        """Stop the thread; returns its samples."""
+        """Stop the thread and return its samples."""
         self._stopped.set()
         self._thread.join()
         return self.samples
@@ -173,12 +173,12 @@ class RequestLoop:
 
 
 def ms(values_s: list[float], share: float) -> float:
-    """A percentile in milliseconds; 0 without values."""
+    """Return a percentile of the durations in milliseconds, or 0 if the list is empty."""
     return float(np.percentile(values_s, share)) * 1e3 if values_s else 0.0
 
 
 def back_to_normal_s(samples: list[Sample], fault_s: float, normal_ms: float) -> float:
-    """Seconds from the fault to the end of the last half second with a failure or a p99 above normal."""
+    """Return the seconds from the fault to the end of the last window with a failure or an elevated p99 latency."""
     last_s = 0.0
     windows: dict[int, list[Sample]] = {}
     for sample in samples:
@@ -192,7 +192,7 @@ def back_to_normal_s(samples: list[Sample], fault_s: float, normal_ms: float) ->
 
 
 def report_switch(what: str, fault_s: float, end_s: float, writes: list[Sample], reads: list[Sample]) -> None:
-    """Print the figures of one fault."""
+    """Print the write and read latencies and the failure counts for one fault."""
     before = [one.took_s for one in writes if one.began_s < fault_s]
     during = [one for one in writes if fault_s <= one.began_s < end_s]
     asked = [one for one in reads if fault_s <= one.began_s < end_s]
@@ -317,7 +317,7 @@ def measure_copy(root: Path, options: argparse.Namespace) -> None:
 
 @dataclass
 class CopyTimes:
-    """Size of the copied files, and seconds until they were copied and until the new node owned their shards."""
+    """The size of the transferred files, and the seconds until the transfer and the ownership change completed."""
 
     file_bytes: int
     files_s: float
@@ -325,7 +325,7 @@ class CopyTimes:
 
 
 def wait_for_copies(node: Daemon, began_s: float) -> CopyTimes:
-    """Wait until all shard copies are complete."""
+    """Wait until all shard transfers are complete, and return their size and duration."""
     sizes: dict[int, int] = {}
     files_s, deadline_s = 0.0, time.monotonic() + 1_800
     while time.monotonic() < deadline_s:
@@ -340,7 +340,10 @@ def wait_for_copies(node: Daemon, began_s: float) -> CopyTimes:
 
 
 def report_copy(times: CopyTimes, used_s: Iterable[float], directories: list[Path]) -> None:
-    """Print the figures of the copy; ``directories``: data of the lost node and of its replacement."""
+    """Print the results of the shard transfer.
+
+    ``directories`` contains the data directories of the lost node and of its replacement.
+    """
     size_mb = times.file_bytes / 1e6
     on_disk = [sum(one.stat().st_size for one in there.rglob("*.parquet")) / 1e6 for there in directories]
     print_line(
@@ -355,7 +358,7 @@ def report_copy(times: CopyTimes, used_s: Iterable[float], directories: list[Pat
 
 
 def report_write_latency(samples: list[Sample], began_s: float, times: CopyTimes, figures: dict[str, Any]) -> None:
-    """Print the latency of writes before and during the copy."""
+    """Print the write latency before and during the shard transfer."""
     before = [one.took_s for one in samples if one.began_s < began_s]
     during = [one.took_s for one in samples if began_s <= one.began_s < began_s + times.owners_s]
     print_line(
@@ -376,12 +379,12 @@ def fill(nodes: list[Daemon], options: argparse.Namespace) -> Workload:
 
 
 def following_workload(filled: Workload, offset_ns: int = 0) -> Workload:
-    """The workload whose times follow those of the stored rows, as with live writes."""
+    """Return a workload whose timestamps follow the stored rows, as live writes would."""
     return Workload(filled.hosts, 360, start_ns=filled.end_ns + offset_ns, seed=filled.seed + 1)
 
 
 def write_at_rate(pipe: Pipe, address: str, bodies: list[Body], workload: Workload, rate: float) -> None:
-    """Write to one node at a fixed rate until a message arrives; the function of a process."""
+    """Write to one node at a fixed rate until a message arrives on the pipe. Runs in a child process."""
     host, port = address.rsplit(":", 1)
     pipe.send("ready")
     pipe.recv()
@@ -391,7 +394,7 @@ def write_at_rate(pipe: Pipe, address: str, bodies: list[Body], workload: Worklo
 
 
 def small_bodies(filled: Workload) -> Callable[[int], tuple[str, bytes | None]]:
-    """Make bodies with one row for each host, whose times increase with the number of the request."""
+    """Return a function that builds request number N, with one row per host and timestamps that increase with N."""
     workload = following_workload(filled, 10**9)
     bodies = list(cpu_bodies(workload, workload.hosts))
     span_ns = workload.end_ns - workload.start_ns
@@ -402,13 +405,13 @@ def small_bodies(filled: Workload) -> Callable[[int], tuple[str, bytes | None]]:
 
 
 def apply_change(node: Daemon, change: dict[str, Any]) -> None:
-    """Apply a cluster change such as a replacement. Raises AssertionError with the reason if it is refused."""
+    """Apply a cluster change such as a node replacement. Raise AssertionError with the reason if it is rejected."""
     answer = request("POST", node.url("/cluster/apply"), json.dumps(change).encode(), timeout_s=60)
     assert answer.status == 200, answer.body
 
 
 def main() -> None:
-    """Measure and print."""
+    """Run the selected parts and print the results."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", default=",".join(_PARTS), help="of " + ", ".join(_PARTS))
     parser.add_argument("--seconds", type=float, default=10.0)

@@ -1,9 +1,9 @@
-"""Measures SQL: the fifteen questions of the Time Series Benchmark Suite, data frames and connections.
+"""Measure SQL performance: the fifteen Time Series Benchmark Suite queries, data frames and connection setup.
 
     python -m benchmarks.sql [--scale 100] [--hours 28] [--runs 20]
 
-A real daemon on loopback. Each question is asked in InfluxQL, in SQL, and by DuckDB over the same points as exported
-Parquet files. Prints a table with the medians and their ratios.
+Starts a real daemon on loopback. Each query is run in InfluxQL, in SQL, and in DuckDB on a Parquet export of the same
+points. Prints a table of the median latencies and their ratios.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _FRAME_ROWS = 1_000_000
 
 
 def in_sql(query: Query) -> str:
-    """The same question in SQL."""
+    """Translate a TSBS query from InfluxQL to SQL."""
     found = re.search(r" where (.*?)(?: group by| order by|$)", query.influxql)
     condition = f" WHERE {found[1]}" if found else ""
     kind = query.kind.partition("-")[0]
@@ -53,7 +53,7 @@ def in_sql(query: Query) -> str:
 
 
 def fill(daemon: Daemon, workload: Workload) -> None:
-    """Store the points, and wait until they are in files."""
+    """Write the points and wait until they are flushed."""
     daemon.query("CREATE DATABASE telegraf")
     for body in cpu_bodies(workload, _BODY_ROWS):
         assert daemon.write(bytes(body.data), db="telegraf").status == 204
@@ -61,7 +61,7 @@ def fill(daemon: Daemon, workload: Workload) -> None:
 
 
 def median_ms(run: Callable[[Query], object], asked: list[Query]) -> float:
-    """The median time for a question, after two that are not counted."""
+    """Return the median query latency in milliseconds, excluding two warm-up queries."""
     times = []
     for query in asked:
         begin_s = time.perf_counter()
@@ -71,7 +71,7 @@ def median_ms(run: Callable[[Query], object], asked: list[Query]) -> float:
 
 
 def exported(daemon: Daemon, directory: Path) -> duckdb.DuckDBPyConnection:
-    """DuckDB with the same points as Parquet files."""
+    """Export the points to Parquet, and return a DuckDB connection with a view of the files."""
     program = Path(sys.executable).with_name("dsdb")
     command = [program, "-host", daemon.address, "export", "-format", "parquet", "-database", "telegraf", directory]
     subprocess.run(command, check=True, capture_output=True)
@@ -81,13 +81,13 @@ def exported(daemon: Daemon, directory: Path) -> duckdb.DuckDBPyConnection:
 
 
 def ask(daemon: Daemon, path: str, text: str, **parameters: str) -> None:
-    """Read a whole answer."""
+    """Run a query and read the whole response."""
     answer = daemon.get(path, q=text, db="telegraf", timeout_s=60, **parameters)
     assert answer.status == 200, answer.body
 
 
 def compare_questions(daemon: Daemon, files: duckdb.DuckDBPyConnection, workload: Workload, runs: int) -> None:
-    """Print the medians of each kind of question."""
+    """Print the median latency of each query type in InfluxQL, in SQL and in DuckDB."""
     print_line(f"{'question':24}{'InfluxQL':>10}{'SQL':>10}{'files':>10}   SQL / InfluxQL, SQL / files")
     for kind in KINDS:
         asked = queries(kind, workload, runs + 2)
@@ -99,8 +99,8 @@ def compare_questions(daemon: Daemon, files: duckdb.DuckDBPyConnection, workload
 
 
 def measure_frames(daemon: Daemon, runs: int) -> None:
-    """Print how long a million rows take until they are a data frame of Polars."""
-    # The client is a distribution of its own, which the environment need not have.
+    """Print how long it takes to load a million rows into a Polars data frame."""
+    # The client is a separate distribution, which may not be installed.
     sys.path.insert(0, str(Path(__file__).parents[1] / "client"))
     import dsdb
 
@@ -126,7 +126,7 @@ def measure_connections(port: int, runs: int) -> None:
 
 
 def main() -> None:
-    """Measure and print."""
+    """Run the benchmark and print the results."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--scale", type=int, default=100, help="number of hosts")
     parser.add_argument("--hours", type=float, default=28.0, help="time that the data covers")

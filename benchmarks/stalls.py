@@ -1,11 +1,11 @@
-"""Measures stalls of three nodes under full load: delays of their event loops, and elections.
+"""Measure event loop stalls and Raft elections on three nodes under full load.
 
     python -m benchmarks.stalls [--seconds 60] [--hosts 100] [--connections 2]
 
-Real daemons on loopback, a database with three replicas. One process writes bodies of 5,000 rows at ``quorum`` as fast
-as they are accepted, another sends the queries of the Time Series Benchmark Suite to the other nodes one after the
-other. A third process only sleeps and measures how late the machine itself wakes it up, because with more processes
-than processors every wake-up is late. Prints one line per figure.
+Starts real daemons on loopback, with a replication factor of 3. One process writes batches of 5,000 rows at ``quorum``
+as fast as they are accepted. A second process sends Time Series Benchmark Suite queries to the other two nodes in turn.
+A third process only sleeps and measures the host's own scheduling delay, because every wake-up is late when there are
+more processes than CPUs. Prints one line per result.
 """
 
 from __future__ import annotations
@@ -40,13 +40,13 @@ _GAUGES = ("dsdb_loop_lag_seconds", "dsdb_raft_tick_lag_seconds", "dsdb_raft_ter
 
 @dataclass
 class GaugeMaxima:
-    """Greatest value of each gauge of one node, and all its Raft terms."""
+    """The maximum value of each lag gauge of one node, and all Raft terms that the node has reported."""
 
     worst_s: dict[str, float] = field(default_factory=dict)
     terms: set[int] = field(default_factory=set)
 
     def update(self, daemon: Daemon) -> None:
-        """Read the node's metrics, and keep greater values."""
+        """Read the node's metrics and update the maxima."""
         text = daemon.get("/metrics", timeout_s=60).body.decode()
         for name in _GAUGES:
             found = re.search(rf"^{name} (\S+)$", text, re.MULTILINE)
@@ -59,7 +59,7 @@ class GaugeMaxima:
 
 
 def run_queries(pipe: Pipe, addresses: list[str], workload: Workload, seconds: float) -> None:
-    """Send queries to the nodes in turn for ``seconds``; the function of a process."""
+    """Send queries to the nodes in turn for ``seconds``. Runs in a child process."""
     end_s = time.monotonic() + seconds
     taken_s: list[float] = []
     failed = 0
@@ -76,7 +76,7 @@ def run_queries(pipe: Pipe, addresses: list[str], workload: Workload, seconds: f
 
 
 def measure_wakeup_delay(pipe: Pipe, seconds: float) -> None:
-    """Measure how late a process that only sleeps wakes up; the function of a process."""
+    """Measure the worst wake-up delay of a process that only sleeps. Runs in a child process."""
     end_s, worst_s = time.monotonic() + seconds, 0.0
     while (before_s := time.monotonic()) < end_s:
         time.sleep(0.25)
@@ -90,7 +90,7 @@ def _split(address: str) -> tuple[str, int]:
 
 
 def measure(cluster: Cluster, options: argparse.Namespace) -> None:
-    """Write and query for some time, and print the figures."""
+    """Write and query concurrently for the configured time, and print the results."""
     nodes = cluster.grow(3)
     create_database(nodes, 3)
     workload = Workload(options.hosts, 360)
@@ -125,7 +125,7 @@ def measure(cluster: Cluster, options: argparse.Namespace) -> None:
 
 
 def main() -> None:
-    """Measure and print."""
+    """Run the benchmark and print the results."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=float, default=60.0)
     parser.add_argument("--hosts", type=int, default=100)

@@ -59,9 +59,9 @@ _SUITE_SETTINGS = {
 
 
 def install(commit: str, directory: Path) -> dict[str, str]:
-    """Build and install a commit in ``directory``; returns the environment variables for its daemon.
+    """Build and install a commit in ``directory``, and return the environment variables for its daemon.
 
-    Exits where the commit is missing or cannot be built.
+    Exits if the commit does not exist or cannot be built.
     """
     source, installed = directory / "source", directory / "installed"
     source.mkdir()
@@ -78,13 +78,13 @@ def install(commit: str, directory: Path) -> dict[str, str]:
 
 
 def expect_status(status: int, wanted: int) -> None:
-    """Raise RuntimeError for an unexpected status, because the time of a failed request has no meaning."""
+    """Raise RuntimeError for an unexpected HTTP status, because timing a failed request is meaningless."""
     if status != wanted:
         raise RuntimeError(f"a daemon answered {status}")
 
 
 def ingest(connection: Connection, turn: int) -> int:
-    """Write bodies of many rows; returns the number of rows."""
+    """Write large batches and return the number of rows."""
     workload = Workload(_HOSTS, _ROWS * _BODIES // _HOSTS, start_ns=START_NS + turn * 10**15)
     for body in cpu_bodies(workload, _ROWS):
         expect_status(connection.post(_WRITE, body.data).status, 204)
@@ -92,7 +92,7 @@ def ingest(connection: Connection, turn: int) -> int:
 
 
 def small_writes(connection: Connection, turn: int) -> int:
-    """Write one point with each request; returns the number of requests."""
+    """Write one point per request and return the number of requests."""
     for number in range(_REQUESTS):
         line = f"small,host=h{number % _HOSTS} v={number}i {START_NS + turn * 10**9 + number}"
         expect_status(connection.post(_WRITE, line.encode()).status, 204)
@@ -100,7 +100,7 @@ def small_writes(connection: Connection, turn: int) -> int:
 
 
 def small_queries(connection: Connection, turn: int) -> int:
-    """Query an hour of one host by the minute, as dashboards do; returns the number of requests."""
+    """Query one hour of one host by the minute, as dashboards do, and return the number of requests."""
     begin_ns = START_NS + turn * 10**15
     for number in range(_REQUESTS):
         text = (
@@ -119,7 +119,7 @@ PARTS: dict[str, Callable[[Connection, int], int]] = {
 
 
 def measure(daemon: Daemon, part: Callable[[Connection, int], int], turn: int) -> float:
-    """Processor time of the daemon for one row or request, in microseconds."""
+    """Return the daemon's CPU time per row or request, in microseconds."""
     with Connection(daemon.host, daemon.http_port) as connection:
         before_s = cpu_s(daemon)
         count = part(connection, turn)
@@ -145,7 +145,7 @@ def compare_cpu(cluster: Cluster, environ: dict[str, str], rounds: int) -> None:
 
 
 def _order(turn: int) -> tuple[int, int]:
-    """Alternate the daemons, because the first one finds the CPU caches filled by the second."""
+    """Return the order of the two daemons, which alternates so that CPU cache effects do not favour either."""
     return (0, 1) if turn % 2 else (1, 0)
 
 

@@ -1,1 +1,1 @@
-"""Benchmark with the data of a household: many narrow series over many weeks."""
+"""A benchmark with home automation data: many single-field series that span many weeks."""

@@ -1,14 +1,16 @@
-"""Compare DSDB with InfluxDB where series are many and narrow and cover many weeks.
+"""Compare DSDB with InfluxDB on home automation data: many single-field series that span many weeks.
 
     python -m benchmarks.household [--items 400] [--weeks 156] [--points-a-week 14] [--only import,questions]
 
-The parts that --only can choose:
-    import        items in order of series, then a stop and a start before all is written out
-    questions     items in order of time, the questions, disk, memory, a stop, a start and the first question
-    measurements  both with many measurements of a few points each
-    sparse        one body in which each line has a field of its own
-    agents        nine measurements in bodies of 1,000 and of 100 lines
-    one-point     one point a request over 64 connections
+The parts that --only can select:
+
+    import        import in series order, then restart before everything is flushed
+    questions     import in time order; measure queries, disk, memory, a restart and the first query after it
+    measurements  both of the above, with many measurements of a few points each
+    sparse        one request in which each line has a different field
+    agents        nine measurements, in requests of 1,000 and of 100 lines
+    one-point     one point per request, over 64 connections
+
 Prints a table and writes household.json and household.md.
 """
 
@@ -49,7 +51,7 @@ def options() -> argparse.Namespace:
 
 
 def plan(asked: argparse.Namespace) -> Plan:
-    """Translate the options; exits for an unknown part or system."""
+    """Build the benchmark plan from the command-line options. Exit if a part or system is unknown."""
     parts = tuple(asked.only.split(","))
     if strange := set(parts) - set(PARTS):
         sys.exit(f"no part is called {min(strange)}; there are {', '.join(PARTS)}")
@@ -73,7 +75,7 @@ def plan(asked: argparse.Namespace) -> Plan:
 
 
 def main() -> None:
-    """Measure, compare, print and write."""
+    """Run the benchmark, compare the query results, print the report and write the result files."""
     asked = options()
     end_servers_when_terminated()
     planned = plan(asked)

@@ -1,7 +1,7 @@
-"""Generator of household data: items, each with a measurement of its own, a tag with its name, and one field.
+"""Generates home automation data. Each item has its own measurement, a tag with its name, and one field.
 
-Of ten items eight have numbers, one has strings and one has booleans. The data depend only on the ``Workload``, whose
-``hosts`` are the items here.
+Of every ten items, eight are numeric, one has strings and one has booleans. The data is determined entirely by the
+``Workload``, whose ``hosts`` attribute is the number of items.
 """
 
 from __future__ import annotations
@@ -20,18 +20,18 @@ if TYPE_CHECKING:
     from benchmarks.tsbs.generator import Workload
 
 MONDAY_NS = 1_609_718_400_000_000_000
-"""2021-01-04T00:00:00Z: a weekly shard begins there, so that a number of weeks fills as many shards."""
+"""2021-01-04T00:00:00Z, the start of a weekly shard, so that N weeks of data fill exactly N shards."""
 WEEK_S = 7 * 24 * 3600
 _STATES = ('"ON"', '"OFF"', '"OPEN"', '"CLOSED"')
 
 
 def item_name(number: int) -> str:
-    """Name of an item, and of its measurement."""
+    """Return the name of an item, which is also the name of its measurement."""
     return f"item_{number}"
 
 
 def _values(workload: Workload) -> pa.Array:
-    """Values in line protocol, by item, then time."""
+    """Return the field values in line protocol syntax, ordered by item and then by time."""
     rng = np.random.default_rng([workload.seed, 4])
     shape = (workload.hosts, workload.ticks)
     numbers = np.round(20 + np.cumsum(rng.normal(0, 0.2, shape), axis=1), 1)
@@ -43,7 +43,10 @@ def _values(workload: Workload) -> pa.Array:
 
 
 def _lines(workload: Workload) -> tuple[pa.Array, np.ndarray]:
-    """All lines by item, then time, and the times; less than 2 GB of text, which is some 30 million lines."""
+    """Return all lines, ordered by item and then by time, and their timestamps.
+
+    The text must be smaller than 2 GB, which is about 30 million lines.
+    """
     rng = np.random.default_rng([workload.seed, 5])
     begin_ns = workload.start_ns + rng.integers(workload.interval_s, size=workload.hosts) * 10**9
     times_ns = (begin_ns[:, None] + np.arange(workload.ticks) * workload.interval_s * 10**9).ravel()
@@ -55,19 +58,19 @@ def _lines(workload: Workload) -> tuple[pa.Array, np.ndarray]:
 
 
 def bodies_by_series(workload: Workload, rows: int) -> Iterator[Body]:
-    """Yield bodies with all points of an item, then those of the next, as an export has them."""
+    """Yield request bodies with the points ordered by item, as in an export."""
     lines, _ = _lines(workload)
     yield from cut(lines, np.ones(len(lines), np.int64), rows)
 
 
 def bodies_by_time(workload: Workload, rows: int) -> Iterator[Body]:
-    """Yield bodies with the points of all items in order of time, as they were measured."""
+    """Yield request bodies with the points of all items in time order, as in live ingestion."""
     lines, times_ns = _lines(workload)
     ordered = lines.take(pa.array(np.argsort(times_ns, kind="stable")))
     yield from cut(ordered, np.ones(len(lines), np.int64), rows)
 
 
 def sparse_bodies(workload: Workload, rows: int) -> Iterator[Body]:
-    """Yield bodies in which each line has a field of its own, ``workload.rows`` of them, all at one time."""
+    """Yield request bodies with ``workload.rows`` lines in total, each with a different field and the same time."""
     texts = [f"sparse f{number}={number % 100} {workload.start_ns}\n" for number in range(workload.rows)]
     yield from cut(pa.array(texts), np.ones(len(texts), np.int64), rows)

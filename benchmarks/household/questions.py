@@ -1,4 +1,4 @@
-"""Questions that a household's programs ask: the newest values, names, counts, and the history of one item."""
+"""Typical queries of home automation software: latest values, names, counts, and the history of one item."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ _YEAR_S = 52 * WEEK_S
 
 @dataclass(frozen=True)
 class Question:
-    """A statement; ``{item}`` stands for an item with numbers, another one at each repetition."""
+    """A query template. ``{item}`` is replaced with a different numeric item in each repetition."""
 
     name: str
     statement: str
 
     def text(self, workload: Workload, turn: int) -> str:
-        """The statement of one repetition."""
+        """Return the statement for repetition number ``turn``."""
         number = (7 + 13 * turn) % workload.hosts
         return self.statement.format(item=item_name(number - 2 if number % 10 > 7 else number))
 
@@ -37,7 +37,7 @@ class Question:
 
 
 def household_questions(workload: Workload) -> list[Question]:
-    """The questions about the items of a household."""
+    """Return the queries for the home automation data set."""
 
     def since(span_s: int) -> str:
         return f"time >= {workload.end_ns - span_s * 10**9} AND time < {workload.end_ns}"
@@ -60,7 +60,7 @@ def household_questions(workload: Workload) -> list[Question]:
 
 
 def measurements_questions() -> list[Question]:
-    """The questions about many measurements with few points."""
+    """Return the queries for the data set that has many measurements with few points."""
     return [
         Question("newest value of all measurements", "SELECT last(value) FROM /.*/"),
         Question("count of a tenth of the measurements", "SELECT count(value) FROM /^item_.*7$/"),

@@ -1,4 +1,4 @@
-"""The parts of a run: each starts a fresh server of one system after the other."""
+"""Runs the parts of the household benchmark. Each part starts a fresh server for each system in turn."""
 
 from __future__ import annotations
 
@@ -29,9 +29,10 @@ _MB = 1e6
 
 @dataclass(frozen=True)
 class Plan:
-    """Settings of a run. ``limit_s`` is for a question and for a stop, ``import_limit_s`` for an import.
+    """The settings of a benchmark run.
 
-    ``budget_s`` limits the time for the repetitions of a question, of which at least one runs.
+    ``limit_s`` is the timeout for a query or a shutdown, and ``import_limit_s`` is the timeout for an import.
+    ``budget_s`` limits the total time for the repetitions of a query, which always runs at least once.
     """
 
     systems: tuple[str, ...]
@@ -52,9 +53,10 @@ class Plan:
 
 @dataclass
 class Run:
-    """A run: its figures and answers by name, then system. The answers are compared at the end.
+    """A benchmark run, with its measurements and query responses keyed by name and then by system.
 
-    ``cpu_figures`` are the servers' processor time, which other programs on the machine change least.
+    The responses are compared at the end. ``cpu_figures`` contains the servers' CPU times, which are the results least
+    affected by other processes on the host.
     """
 
     plan: Plan
@@ -66,7 +68,7 @@ class Run:
     answers: dict[str, dict[str, bytes]] = field(default_factory=dict)
 
     def measure(self) -> None:
-        """Measure every part with every system."""
+        """Run every selected part on every system."""
         plan = self.plan
         household, many = plan.household, plan.measurements
         if "import" in plan.parts:
@@ -88,7 +90,7 @@ class Run:
     def _each(
         self, what: str, data: str, workload: Workload, phase: Any, *arguments: Any, rows: int = _BATCH_ROWS
     ) -> None:
-        """Make a data set and run a phase with it on a fresh server of each system."""
+        """Generate a data set, and run a phase with it on a fresh server of each system."""
         made = self.worker.make(what, data, workload, rows)
         print_progress(f"{what}: {made['rows']:,} lines, {made['size_bytes'] / _MB:.1f} MB")
         for name in self.plan.systems:
@@ -101,18 +103,18 @@ class Run:
         print_progress(f"{system.name}: {name}: {number(value)}")
 
     def _record_failure(self, system: System, name: str, reason: str) -> None:
-        """Record that a figure is missing; its line stays in the table."""
+        """Record a failed measurement. Its row remains in the table, without a value."""
         self.figures.setdefault(name, {})
         note_failure(self.failures, f"{system.name}: {name}: {reason}")
 
     def _record_cpu(self, system: System, name: str, since_s: float, unit: float = 1.0) -> None:
-        """Record the server's processor time after ``since_s``, multiplied by ``unit``."""
+        """Record the server's CPU time in excess of ``since_s``, multiplied by ``unit``."""
         self.cpu_figures.setdefault(name, {})[system.name] = (system.usage().cpu_s - since_s) * unit
 
     # --- phases
 
     def _import(self, system: System, what: str, rows: int) -> None:
-        """Send all bodies; raises ServerFailed when they take too long."""
+        """Send all request bodies. Raise ServerFailed if the import times out."""
         before = system.usage()
         limit_s = self.plan.import_limit_s
         loaded = self.worker.load(what, system.write_target(), self.plan.connections, limit_s)
@@ -125,13 +127,13 @@ class Run:
         self._record(system, f"{what}: import, more memory, MB", more_bytes / _MB)
 
     def _import_and_stop(self, system: System, what: str, rows: int) -> None:
-        """Import, then stop and start before the server has written everything out by itself."""
+        """Import the data, then restart the server before it has flushed everything."""
         self._import(system, what, rows)
         self._record(system, f"{what}: stop right after, s", system.stop(self.plan.limit_s))
         self._record(system, f"{what}: start after that, s", system.start())
 
     def _ask(self, system: System, what: str, rows: int, questions: Sequence[Question]) -> None:
-        """Import, wait until all is written out, ask, and ask again after a stop and a start."""
+        """Import the data, wait for the flush, run the queries, and repeat the first query after a restart."""
         self._import(system, what, rows)
         before_s = system.usage().cpu_s
         written = f"{what}: written out and merged after, s"
@@ -151,7 +153,7 @@ class Run:
         self._repeat(system, f"{what}: first after a start", questions[0], runs=1)
 
     def _repeat(self, system: InfluxApi, what: str, question: Question, runs: int | None = None) -> None:
-        """Ask until ``budget_s`` is used up; a question that takes too long, or fails, is recorded as a failure."""
+        """Repeat a query until ``budget_s`` is used up. A timeout or an error is recorded as a failure."""
         name, taken_ms = f"{what}: {question.name}, ms", []
         began_s, began_cpu_s = time.perf_counter(), system.usage().cpu_s
         try:
@@ -183,7 +185,7 @@ class Run:
         self._record(system, f"{what}: requests/s", count / loaded["elapsed_s"])
 
     def differences(self) -> list[str]:
-        """Describe the answers that differ from those of the first system that answered."""
+        """Describe the query results that differ from the result of the first system that responded."""
         found = []
         for name, answers in self.answers.items():
             (first, left), *others = answers.items()

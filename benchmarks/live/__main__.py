@@ -68,7 +68,7 @@ def _installed_layouts(names: tuple[str, ...]) -> list[Layout]:
 
 
 def _fleet(directory: Path, options: argparse.Namespace) -> Fleet:
-    """Return the fleet whose history is in ``directory``. The history of a new directory ends now."""
+    """Return the fleet whose history is in ``directory``. For a new directory, the history ends at the current time."""
     path = directory / "fleet.json"
     wanted = {"hosts": options.hosts, "days": options.days, "address": options.address}
     if not path.exists():

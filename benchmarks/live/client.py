@@ -20,7 +20,7 @@ class Response(NamedTuple):
     is_compressed: bool
 
     def body(self) -> bytes:
-        """Return the decompressed body."""
+        """Return the response body, decompressed if necessary."""
         return zlib.decompress(self.payload, wbits=31) if self.is_compressed and self.payload else self.payload
 
 
@@ -54,7 +54,7 @@ class Client(asyncio.Protocol):
             self._transport.close()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Remember the transport."""
+        """Store the transport of the new connection."""
         self._transport = cast("asyncio.Transport", transport)
         self._closed.clear()
 

@@ -34,7 +34,7 @@ _TELEGRAF_HEADERS = (
 
 @dataclass(frozen=True)
 class Layout:
-    """What a deployment consists of. ``secured`` enables authentication and the ``max-select-*`` limits."""
+    """The configuration of a deployment. ``secured`` enables authentication and the ``max-select-*`` limits."""
 
     name: str
     title: str

@@ -28,7 +28,7 @@ DEFAULT_PHASES = ("live", "report", "queries", "writes")
 PHASES = (*DEFAULT_PHASES, "kinds")
 KIND_PREFIX = "kind_cpu_ms: "
 _TOLERANCE = 1e-9
-"""Relative. A sum of floats depends on their order, and a derivative magnifies the difference."""
+"""The relative tolerance. A float sum depends on the order of addition, and a derivative magnifies the error."""
 _BATCHES_PER_S = 300
 """The size of the ``writes`` phase, in requests per second of ``Plan.seconds``."""
 
@@ -37,7 +37,11 @@ Metrics = dict[str, float]
 
 @dataclass(frozen=True)
 class Plan:
-    """What to measure. ``loaded`` holds the loaded histories and InfluxDB's results; ``scratch`` holds the copies."""
+    """The settings of a run.
+
+    The directory ``loaded`` holds the loaded histories and InfluxDB's results, and ``scratch`` holds the working
+    copies.
+    """
 
     fleet: Fleet
     phases: tuple[str, ...]

@@ -122,7 +122,7 @@ class Traffic:
         return body
 
     async def _view(self, index: int, panels: Sequence[Panel], seconds: float) -> None:
-        """Request one panel after another, each for other hosts and for a time range that ends now."""
+        """Request panels one at a time, each for randomly chosen hosts and a time range that ends now."""
         choice = random.Random(index)
         order = [panel for panel in panels for _ in range(panel.weight)]
         choice.shuffle(order)

@@ -1,8 +1,8 @@
-"""Compare DSDB with InfluxDB and VictoriaMetrics: data and queries of the Time Series Benchmark Suite.
+"""Compare DSDB with InfluxDB and VictoriaMetrics on the data and queries of the Time Series Benchmark Suite.
 
     python -m benchmarks.tsbs [--systems dsdb,influxdb,victoria-metrics] [--scale 100] [--hours 24] [--out DIR]
 
-Without one of the phases (--ingest, --queries, --restart, --under-load, --mixed, --one-point, --disk) all are run.
+All phases run unless some are selected (--ingest, --queries, --restart, --under-load, --mixed, --one-point, --disk).
 Prints a table and writes tsbs.json, tsbs.md and tsbs.png.
 """
 
@@ -42,7 +42,7 @@ def options() -> argparse.Namespace:
 
 
 def main() -> None:
-    """Measure, compare, print and write."""
+    """Run the benchmark, compare the query results, print the report and write the result files."""
     asked = options()
     end_servers_when_terminated()
     ticks = max(1, round(asked.hours * 3600 / asked.interval_s))

@@ -1,4 +1,4 @@
-"""Bodies of write requests, cut from text columns."""
+"""Builds write request bodies from Arrow arrays of line protocol."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 TIME_DIGITS = 19
-"""Nanoseconds since 1970 have this many digits from 2001 to 2286; every generated line ends with them."""
+"""The number of digits in a nanosecond timestamp between 2001 and 2286. Every generated line ends with one."""
 
 
 @dataclass(frozen=True)
 class Body:
-    """Lines of line protocol. ``line_ends`` holds the offset of each line feed, int64, shape (rows,)."""
+    """A request body in line protocol. ``line_ends`` is an int64 array with the offset of each line feed."""
 
     data: bytes | bytearray
     rows: int
@@ -40,7 +40,7 @@ def cut(lines: pa.Array, values: np.ndarray, rows: int) -> Iterator[Body]:
 
 
 def moved(body: Body, by_ns: int) -> Body:
-    """Return the same lines with later times; raises ValueError where a time would need other than 19 digits."""
+    """Return a body with all timestamps shifted by ``by_ns``. Raise ValueError unless they keep 19 digits."""
     text = bytearray(body.data)
     later: dict[bytes, bytes] = {}
     for end in body.line_ends.tolist():

@@ -1,4 +1,4 @@
-"""HTTP/1.1 client with keep-alive and little overhead, because it shares the processors with the server."""
+"""A low-overhead HTTP/1.1 client with keep-alive. It must be cheap because it shares the CPUs with the server."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ class BadAnswer(Exception):
 
 @dataclass(frozen=True)
 class HttpAnswer:
-    """Status, unparsed head and body of an answer."""
+    """The status, the unparsed headers and the body of an HTTP response."""
 
     status: int
     head: bytes
     body: bytes
 
     def header(self, name: str) -> str | None:
-        """The value of a header, without regard to the case of its name."""
+        """Return the value of a header, or None if it is absent. The name is case-insensitive."""
         return header(self.head, name)
 
 
 def header(head: bytes, name: str) -> str | None:
-    """Find a header in the head of an answer."""
+    """Return the value of a header in an unparsed header block, or None if it is absent."""
     for line in head.split(b"\r\n")[1:]:
         key, _, value = line.partition(b":")
         if key.strip().lower() == name.lower().encode():
@@ -35,13 +35,13 @@ def header(head: bytes, name: str) -> str | None:
 
 
 def message(method: str, target: str, host: str, body: bytes | bytearray = b"") -> bytes:
-    """The bytes of a request."""
+    """Return a serialized HTTP request."""
     length = f"Content-Length: {len(body)}\r\n" if method == "POST" else ""
     return f"{method} {target} HTTP/1.1\r\nHost: {host}\r\n{length}\r\n".encode() + body
 
 
 class Connection:
-    """One connection, opened at once. Every method raises OSError or BadAnswer."""
+    """An HTTP connection that is opened by the constructor. Any request can raise OSError or BadAnswer."""
 
     def __init__(self, host: str, port: int, timeout_s: float = 300.0) -> None:
         self.host = f"{host}:{port}"
@@ -50,7 +50,7 @@ class Connection:
         self._buffer = bytearray()
 
     def close(self) -> None:
-        """Close it."""
+        """Close the connection."""
         self._socket.close()
 
     def __enter__(self) -> Connection:
@@ -60,11 +60,11 @@ class Connection:
         self.close()
 
     def get(self, target: str) -> HttpAnswer:
-        """GET."""
+        """Send a GET request and return the response."""
         return self.exchange(message("GET", target, self.host))
 
     def post(self, target: str, body: bytes | bytearray = b"") -> HttpAnswer:
-        """POST; the body is not copied."""
+        """Send a POST request without copying the body, and return the response."""
         head = f"POST {target} HTTP/1.1\r\nHost: {self.host}\r\nContent-Length: {len(body)}\r\n\r\n".encode()
         self._socket.sendall(head)
         if body:
@@ -72,7 +72,7 @@ class Connection:
         return self._read()
 
     def exchange(self, request: bytes) -> HttpAnswer:
-        """Send the bytes of a request and read its answer."""
+        """Send a serialized request and return the response."""
         self._socket.sendall(request)
         return self._read()
 

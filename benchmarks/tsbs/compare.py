@@ -1,4 +1,4 @@
-"""Comparison of the answers of two systems."""
+"""Compares the query results of two systems."""
 
 from __future__ import annotations
 
@@ -11,16 +11,19 @@ if TYPE_CHECKING:
     from benchmarks.tsbs.queries import Query
 
 INFLUXDB_TOLERANCE = 1e-12
-"""Relative, of numbers that are not whole: a sum of floats depends on its order."""
+"""The relative tolerance for floats, whose sum depends on the order of addition."""
 VICTORIA_TOLERANCE = 1e-9
-"""Relative and absolute: VictoriaMetrics stores decimal numbers of one exponent for a block, which rounds doubles."""
+"""The relative and absolute tolerance for VictoriaMetrics, which rounds doubles to decimals when it stores them."""
 
 Point = tuple[str, str, int | None]
-"""Field, host (empty where the answer has none), time in ms (None where it is not compared)."""
+"""The key of a result value: field, host (empty if absent), and timestamp in ms (None if it is not compared)."""
 
 
 def difference(left: Any, right: Any, tolerance: float = INFLUXDB_TOLERANCE, place: str = "") -> str | None:
-    """Describe the first difference of two JSON values, or None; numbers may differ relatively by ``tolerance``."""
+    """Describe the first difference between two JSON values, or return None if they are equal.
+
+    Numbers are compared with the relative ``tolerance``.
+    """
     if isinstance(left, dict) and isinstance(right, dict):
         if left.keys() != right.keys():
             return f"{place}: keys {sorted(left)} and {sorted(right)}"
@@ -35,17 +38,17 @@ def difference(left: Any, right: Any, tolerance: float = INFLUXDB_TOLERANCE, pla
 
 
 def same(left: Any, right: Any, tolerance: float) -> bool:
-    """Whether two JSON scalars are equal; numbers within the relative tolerance."""
+    """Return True if two JSON scalars are equal. Numbers are compared with the relative ``tolerance``."""
     if isinstance(left, int | float) and isinstance(right, int | float) and not isinstance(left, bool):
         return math.isclose(left, right, rel_tol=tolerance)
     return type(left) is type(right) and left == right
 
 
 def difference_of_answers(left: bytes, right: bytes) -> str | None:
-    """Describe the first difference of two answers of the InfluxDB API, or None.
+    """Describe the first difference between two InfluxDB API responses, or return None if they are equal.
 
-    Series are compared without ``partial``: InfluxDB 1.x leaves it on a series of more than 10,000 rows that it puts
-    together in one answer, although the answer is complete.
+    The ``partial`` flag of a series is ignored, because InfluxDB 1.x leaves it set on a series of more than 10,000 rows
+    even if the response is complete.
     """
     if left == right:
         return None
@@ -58,7 +61,7 @@ def difference_of_answers(left: bytes, right: bytes) -> str | None:
 
 
 def influx_points(query: Query, answer: bytes) -> dict[Point, float]:
-    """The numbers of an answer of the InfluxDB API."""
+    """Return the values in an InfluxDB API response, keyed by field, host and timestamp."""
     points: dict[Point, float] = {}
     for series in json.loads(answer)["results"][0].get("series", ()):
         columns = series["columns"]
@@ -78,7 +81,7 @@ def _time_ms(text: str) -> int:
 
 
 def prometheus_points(query: Query, answer: bytes) -> dict[Point, float]:
-    """The numbers of an answer of the Prometheus API, at the times that InfluxQL gives."""
+    """Return the values in a Prometheus API response, with timestamps shifted to match the InfluxQL result."""
     points: dict[Point, float] = {}
     for series in json.loads(answer)["data"]["result"]:
         name = series["metric"]["__name__"].removeprefix("cpu_")
@@ -92,7 +95,7 @@ def prometheus_points(query: Query, answer: bytes) -> dict[Point, float]:
 
 
 def difference_of_points(query: Query, influx: bytes, prometheus: bytes) -> str | None:
-    """Describe the first difference between the numbers of an InfluxQL and a PromQL answer, or None."""
+    """Describe the first difference between an InfluxQL and a PromQL result, or return None if they are equal."""
     left, right = influx_points(query, influx), prometheus_points(query, prometheus)
     if strange := sorted(left.keys() ^ right.keys(), key=str):
         return f"{len(left)} and {len(right)} points; only one has {strange[0]}"

@@ -1,4 +1,4 @@
-"""Generator of the devops data set: nine measurements as agents send them, with all types and sparse fields."""
+"""Generates the devops data set: nine typical agent measurements, with all field types and sparse fields."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ FieldKind = Literal["counter", "gauge", "percent", "text", "flag"]
 
 @dataclass(frozen=True)
 class Field:
-    """One field; ``share`` is the fraction of rows that have it, ``texts`` are the values of a string field."""
+    """A generated field. ``share`` is the fraction of rows that have it, and ``texts`` lists its string values."""
 
     name: str
     kind: FieldKind
@@ -30,7 +30,7 @@ class Field:
 
 @dataclass(frozen=True)
 class Measurement:
-    """One measurement; ``tags`` come after the ten of the host."""
+    """A generated measurement. ``tags`` are appended to the ten host tags."""
 
     name: str
     fields: tuple[Field, ...]
@@ -115,7 +115,7 @@ MEASUREMENTS = (
 
 
 def _field_texts(column: Field, ticks: np.ndarray, rng: np.random.Generator) -> pa.Array:
-    """Values of one field in line protocol; ``ticks`` has shape (rows,)."""
+    """Return one value of a field for each element of ``ticks``, in line protocol syntax."""
     rows = len(ticks)
     if column.kind == "percent":
         return pa.array(np.round(rng.uniform(0, 100, rows), 4)).cast(pa.string())
@@ -132,7 +132,7 @@ def _field_texts(column: Field, ticks: np.ndarray, rng: np.random.Generator) -> 
 def _lines(
     measurement: Measurement, tags: Sequence[str], workload: Workload, ticks: range, rng: np.random.Generator
 ) -> tuple[pa.Array, np.ndarray]:
-    """The lines of one measurement by (tick, host), and how many values each has."""
+    """Return the lines of one measurement, ordered by tick and host, and the number of values in each line."""
     hosts = np.tile(np.arange(workload.hosts), len(ticks))
     tick_of_row = np.repeat(np.arange(ticks.start, ticks.stop, dtype=np.int64), workload.hosts)
     prefixes = pa.array([f"{measurement.name},{text}{measurement.tags} " for text in tags])
@@ -148,7 +148,7 @@ def _lines(
 
 
 def devops_bodies(workload: Workload, rows: int) -> Iterator[Body]:
-    """Yield bodies of about ``rows`` lines: all nine measurements of one host, then those of the next, tick by tick."""
+    """Yield request bodies of about ``rows`` lines, ordered by tick, then by host, and then by measurement."""
     tags = host_tags(workload.hosts, workload.seed)
     rng = np.random.default_rng([workload.seed, 3])
     kinds = len(MEASUREMENTS)

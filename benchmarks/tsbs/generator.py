@@ -1,6 +1,6 @@
-"""Generator of the cpu-only data set: one measurement, ten tags, ten fields with random walks between 0 and 100.
+"""Generates the cpu-only data set: one measurement with ten tags and ten random-walk fields from 0 to 100.
 
-The data depend only on the ``Workload``: equal workloads give equal bytes.
+The data is determined entirely by the ``Workload``, so equal workloads produce identical bytes.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 ValueKind = Literal["float", "decimal", "int"]
-"""``float``: all digits of a double; ``decimal``: a double of two decimals; ``int``: an integer."""
+"""The type of the generated values: full-precision doubles, doubles rounded to two decimals, or integers."""
 
 START_NS = 1_451_606_400_000_000_000
-"""2016-01-01T00:00:00Z, the first time of the data."""
+"""2016-01-01T00:00:00Z, the first timestamp of the generated data."""
 
 CPU_FIELDS = (
     "usage_user",
@@ -47,12 +47,12 @@ _ZONES = {
     "sa-east-1": "abc",
 }
 _CHUNK_ROWS = 100_000
-"""Rows of one pass over the columns: some 40 MB of text, far from the 2 GB an Arrow string array can hold."""
+"""The rows generated per pass: about 40 MB of text, well below the 2 GB limit of an Arrow string array."""
 
 
 @dataclass(frozen=True)
 class Workload:
-    """Size and seed of a data set: ``ticks`` intervals of ``interval_s`` seconds, with one row of each host."""
+    """The size and seed of a data set: ``ticks`` intervals of ``interval_s`` seconds, each with one row per host."""
 
     hosts: int
     ticks: int
@@ -63,22 +63,22 @@ class Workload:
 
     @property
     def end_ns(self) -> int:
-        """The first time after the data."""
+        """The exclusive end of the data's time range."""
         return self.start_ns + self.ticks * self.interval_s * 10**9
 
     @property
     def rows(self) -> int:
-        """Rows of the cpu measurement."""
+        """The total number of rows in the cpu measurement."""
         return self.hosts * self.ticks
 
 
 def host_names(hosts: int) -> list[str]:
-    """``host_0`` and so on."""
+    """Return the host names ``host_0``, ``host_1`` and so on."""
     return [f"host_{number}" for number in range(hosts)]
 
 
 def host_tags(hosts: int, seed: int) -> list[str]:
-    """The ten tags of each host in line protocol, without the comma in front."""
+    """Return the ten tags of each host in line protocol syntax, without a leading comma."""
     rng = np.random.default_rng([seed, 1])
     regions = list(_ZONES)
 
@@ -102,7 +102,7 @@ def host_tags(hosts: int, seed: int) -> list[str]:
 
 
 def walks(workload: Workload) -> Iterator[np.ndarray]:
-    """Yield each tick's values, float64, shape (hosts, 10): steps of a normal distribution, held within 0 and 100."""
+    """Yield a (hosts, 10) float64 array per tick: random walks with normal steps, clipped to the range 0 to 100."""
     rng = np.random.default_rng([workload.seed, 2])
     state = rng.uniform(0, 100, (workload.hosts, len(CPU_FIELDS)))
     for _ in range(workload.ticks):
@@ -111,27 +111,27 @@ def walks(workload: Workload) -> Iterator[np.ndarray]:
 
 
 def tick_chunks(workload: Workload) -> Iterator[range]:
-    """Cut the ticks into ranges of at most about 100,000 rows."""
+    """Split the ticks into ranges of up to about 100,000 rows."""
     step = max(1, _CHUNK_ROWS // workload.hosts)
     for low in range(0, workload.ticks, step):
         yield range(low, min(low + step, workload.ticks))
 
 
 def times(workload: Workload, ticks: range) -> pa.Array:
-    """Nanoseconds as text, one for each row of (tick, host)."""
+    """Return the nanosecond timestamp of each row as a string, ordered by tick and host."""
     times_ns = workload.start_ns + np.arange(ticks.start, ticks.stop, dtype=np.int64) * workload.interval_s * 10**9
     return pa.array(np.repeat(times_ns, workload.hosts)).cast(pa.string())
 
 
 def number_texts(values: np.ndarray, kind: ValueKind) -> pa.Array:
-    """Values in line protocol, without the ``i`` after an integer."""
+    """Format values in line protocol syntax, without the ``i`` suffix of integers."""
     if kind == "int":
         return pa.array(np.rint(values).astype(np.int64)).cast(pa.string())
     return pa.array(np.round(values, 2) if kind == "decimal" else values).cast(pa.string())
 
 
 def cpu_bodies(workload: Workload, rows: int) -> Iterator[Body]:
-    """Yield the bodies of ``rows`` lines, ordered by time, then host."""
+    """Yield request bodies of ``rows`` lines each, ordered by time and then by host."""
     prefixes = pa.array([f"cpu,{tags} " for tags in host_tags(workload.hosts, workload.seed)])
     suffix = "i" if workload.values == "int" else ""
     steps = walks(workload)

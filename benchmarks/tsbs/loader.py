@@ -1,4 +1,4 @@
-"""Load generator: sends prepared bodies over a few connections, and counts the accepted rows."""
+"""The load generator, which sends prepared request bodies over a few connections and counts the accepted rows."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ if TYPE_CHECKING:
 _ACCEPTED = b"HTTP/1.1 204"
 _LONGEST_RETRY_S = 5.0
 _MAX_RETRIES = 1_000
-"""Retries of one loader in total: a server that never recovers ends the run."""
+"""The maximum total number of retries per load, so that the run ends if a server never recovers."""
 
 
 class Refused(Exception):
-    """The server answered a write with something other than 204 or 503."""
+    """The server rejected a write, or kept responding with status 503."""
 
 
 @dataclass(frozen=True)
 class Target:
-    """Address and path for writes; the path has the database and other parameters of the server."""
+    """The address and path to write to. The path includes the database and any other query parameters."""
 
     host: str
     port: int
@@ -43,7 +43,10 @@ class Target:
 
 @dataclass
 class Loaded:
-    """Accepted rows with their times. ``client_cpu_s`` is that of this process; ``latencies_ms`` has each request."""
+    """The statistics of a load.
+
+    ``client_cpu_s`` is the CPU time of the load generator, and ``latencies_ms`` has one entry per request.
+    """
 
     rows: int = 0
     values: int = 0
@@ -54,7 +57,7 @@ class Loaded:
     latencies_ms: list[float] = field(default_factory=list)
 
     def figures(self) -> dict[str, Any]:
-        """Sums and percentiles, for JSON."""
+        """Return the totals and latency percentiles as a JSON-serializable dictionary."""
         found = asdict(self)
         latencies = found.pop("latencies_ms") or [0.0]
         for share in (50, 95, 99):
@@ -63,28 +66,28 @@ class Loaded:
 
 
 def cpu_s() -> float:
-    """Processor time of this process."""
+    """Return the CPU time that this process has used, in seconds."""
     used = resource.getrusage(resource.RUSAGE_SELF)
     return used.ru_utime + used.ru_stime
 
 
 def retry_pause_s(head: bytes) -> float:
-    """The Retry-After of a 503, within bounds."""
+    """Return the retry delay from the Retry-After header of a 503 response, capped at a few seconds."""
     asked = header(head, "Retry-After")
     return min(float(asked), _LONGEST_RETRY_S) if asked is not None else 0.1
 
 
 def endless(bodies: Sequence[Body], span_ns: int) -> Iterator[Body]:
-    """Repeat the bodies without end, ``span_ns`` later in the first round and in each that follows."""
+    """Repeat the bodies indefinitely, advancing their timestamps by ``span_ns`` in every round, including the first."""
     for turn in itertools.count(1):
         for body in bodies:
             yield moved(body, turn * span_ns)
 
 
 class Load:
-    """A running load: threads with a connection each, which take their bodies from one iterator.
+    """A running load: several threads, each with its own connection, that take bodies from a shared iterator.
 
-    With ``rate`` (rows/s) each body waits for its scheduled time; a late body is sent at once.
+    If ``rate`` (rows per second) is set, each body waits until its scheduled time. A late body is sent immediately.
     """
 
     def __init__(self, target: Target, bodies: Iterator[Body], connections: int, rate: float | None = None) -> None:
@@ -103,7 +106,7 @@ class Load:
             thread.start()
 
     def wait(self) -> Loaded:
-        """Wait until all bodies are sent; raises the error of a thread."""
+        """Wait until all bodies are sent, and return the statistics. Re-raise the error of any failed thread."""
         for thread in self._threads:
             thread.join()
         if self._failure is not None:
@@ -113,7 +116,7 @@ class Load:
         return self.loaded
 
     def stop(self) -> Loaded:
-        """Take no further body, and wait."""
+        """Stop sending new bodies, wait for the requests in flight, and return the statistics."""
         self._stopped.set()
         return self.wait()
 
@@ -131,7 +134,7 @@ class Load:
             with Connection(self._target.host, self._target.port) as connection:
                 while not self._stopped.is_set() and (body := self._next()) is not None:
                     self._send(connection, body)
-        except Exception as error:  # whatever ends a thread ends the run, in wait()
+        except Exception as error:  # wait() re-raises the error, which ends the run
             self._failure = error
             self._stopped.set()
 
@@ -153,7 +156,7 @@ class Load:
 
 
 class _OnePoint:
-    """One connection of the one-point loader: the state of its answer, and the start of its request."""
+    """A connection of the single-point loader, with its partial response and the start time of its request."""
 
     def __init__(self, target: Target) -> None:
         self.socket = socket.create_connection((target.host, target.port), 60)
@@ -167,7 +170,7 @@ class _OnePoint:
         self.socket.sendall(request)
 
     def receive(self) -> bool:
-        """Read available bytes; True when the answer is complete. Raises Refused when it is not a 204."""
+        """Read the available bytes, and return True if the response is complete. Raise Refused unless it is a 204."""
         piece = self.socket.recv(65_536)
         self.answer += piece
         if not piece or not (self.answer.startswith(_ACCEPTED) or _ACCEPTED.startswith(self.answer)):
@@ -176,7 +179,7 @@ class _OnePoint:
 
 
 def one_point_requests(bodies: Iterator[Body], count: int, target: Target) -> list[bytes]:
-    """Requests with one line each, for the first ``count`` lines."""
+    """Return one serialized request for each of the first ``count`` lines."""
     requests: list[bytes] = []
     for body in bodies:
         for line in bytes(body.data).splitlines(keepends=True):
@@ -187,9 +190,9 @@ def one_point_requests(bodies: Iterator[Body], count: int, target: Target) -> li
 
 
 def load_one_by_one(target: Target, requests: Sequence[bytes], connections: int) -> Loaded:
-    """Send requests over several connections, each of which waits for the answer before its next request.
+    """Send requests over several connections, with one request in flight per connection.
 
-    One thread with a selector. Raises Refused at an answer other than 204.
+    A single thread serves all connections with a selector. Raises Refused for any status other than 204.
     """
     loaded = Loaded()
     began_s, began_cpu_s = time.perf_counter(), cpu_s()

@@ -1,4 +1,4 @@
-"""Charts of the figures of a run."""
+"""Draws charts of the benchmark results."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _DISK = ("float", "decimal", "int")
 
 
 def plot(figures: dict[str, dict[str, Any]], title: str, path: Path) -> str | None:
-    """Write a PNG; returns the reason if that is not possible."""
+    """Write the charts to a PNG file. Return None on success, or the reason why they cannot be drawn."""
     if importlib.util.find_spec("matplotlib") is None:
         return "no picture: matplotlib is not installed"
     import matplotlib
@@ -42,7 +42,7 @@ def plot(figures: dict[str, dict[str, Any]], title: str, path: Path) -> str | No
     ]
     _bars(axes[1], systems, KINDS, latencies)
     if not np.isnan(np.array(latencies, dtype=np.float64)).all():
-        # Without a measured query there is nothing to find a scale for.
+        # A logarithmic scale needs at least one measured query.
         axes[1].set_yscale("log")
     axes[1].set_ylabel("ms")
     pyplot.setp(axes[1].get_xticklabels(), rotation=25, ha="right", rotation_mode="anchor")

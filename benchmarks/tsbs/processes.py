@@ -1,4 +1,4 @@
-"""Resource usage of a server: processor time, memory and disk space. Linux only."""
+"""Measures the resource usage of a server: CPU time, memory and disk space. Linux only."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 
 @dataclass(frozen=True)
 class Usage:
-    """Processor time, resident memory and peak memory of a process and its children."""
+    """The CPU time, resident memory and peak memory of a process and its children."""
 
     cpu_s: float
     rss_bytes: int
@@ -24,19 +24,19 @@ class Usage:
 
 
 def _family(pid: int) -> list[int]:
-    """Ids of the process and all its descendants."""
+    """Return the PIDs of a process and all its descendants."""
     found = [pid]
     for one in found:
         try:
             for task in Path(f"/proc/{one}/task").iterdir():
                 found += [int(child) for child in (task / "children").read_text().split()]
         except OSError:
-            continue  # it ended meanwhile
+            continue  # the process has exited
     return found
 
 
 def usage(pid: int) -> Usage:
-    """Read the usage of a process and its descendants; raises OSError when the process has ended."""
+    """Return the resource usage of a process and its descendants. Raise OSError if the process has exited."""
     cpu_ticks = rss_kb = peak_kb = 0
     for one in _family(pid):
         try:
@@ -56,16 +56,16 @@ def usage(pid: int) -> Usage:
 def _stats(directory: Path) -> Iterator[tuple[str, os.stat_result]]:
     for place, _, names in os.walk(directory):
         for name in names:
-            with contextlib.suppress(OSError):  # it was deleted meanwhile
+            with contextlib.suppress(OSError):  # the file may have been deleted
                 path = Path(place) / name
                 yield str(path), path.stat()
 
 
 def files(directory: Path) -> dict[str, int]:
-    """Every file below a directory and its length in bytes."""
+    """Return the size in bytes of every file below a directory, keyed by path."""
     return {name: stat.st_size for name, stat in _stats(directory)}
 
 
 def disk_bytes(directory: Path) -> int:
-    """Disk space of all files: less than their lengths where a program reserved space and has not used it."""
+    """Return the disk space allocated to all files below a directory. Sparse files count less than their length."""
     return sum(stat.st_blocks * 512 for _, stat in _stats(directory))

@@ -1,7 +1,7 @@
-"""The fifteen queries: in InfluxQL as in the suite, and in PromQL where that can return the same numbers.
+"""The fifteen TSBS queries, in their original InfluxQL and in equivalent PromQL.
 
-Windows begin at whole minutes or hours, so that an answer does not depend on how a system cuts the first and the last
-interval.
+Time ranges start at whole minutes or hours, so that a result does not depend on how a system truncates the first and
+last interval.
 """
 
 from __future__ import annotations
@@ -39,9 +39,9 @@ _HOUR_S = 3600
 
 @dataclass(frozen=True)
 class PromQuery:
-    """A request of ``/api/v1/query_range``, or of ``/api/v1/query`` if ``step_s`` is None.
+    """A request to ``/api/v1/query_range``, or to ``/api/v1/query`` if ``step_s`` is None.
 
-    ``shift_ms`` is added to a time of its answer to get the time of the same number in the answer to the InfluxQL.
+    Adding ``shift_ms`` to a timestamp in its result gives the timestamp of the same value in the InfluxQL result.
     """
 
     expression: str
@@ -53,7 +53,10 @@ class PromQuery:
 
 @dataclass(frozen=True)
 class Query:
-    """One query. ``fields``: those of the answer's columns after the time, in order, if the columns have no names."""
+    """A benchmark query in InfluxQL and PromQL.
+
+    If the result columns after ``time`` are not named after their fields, ``fields`` lists those fields in order.
+    """
 
     kind: str
     influxql: str
@@ -63,14 +66,14 @@ class Query:
 
 @dataclass(frozen=True)
 class Window:
-    """A time range in whole seconds since 1970, without its end."""
+    """A time range in whole seconds since 1970. The end is exclusive."""
 
     start_s: int
     end_s: int
 
     @property
     def condition(self) -> str:
-        """The condition on the time in InfluxQL."""
+        """The InfluxQL condition that selects this time range."""
         return f"time >= '{_rfc3339(self.start_s)}' and time < '{_rfc3339(self.end_s)}'"
 
 
@@ -79,7 +82,10 @@ def _rfc3339(time_s: int) -> str:
 
 
 def _window(rng: random.Random, workload: Workload, length_s: int, unit_s: int) -> Window:
-    """A window of that length, or of all the data where that is shorter, that begins at a whole ``unit_s``."""
+    """Return a random window of ``length_s`` seconds that starts at a multiple of ``unit_s``.
+
+    If the data covers less time than that, the window covers all of the data.
+    """
     first_s, end_s = workload.start_ns // 10**9, workload.end_ns // 10**9
     length_s = min(length_s, end_s - first_s)
     start_s = first_s + rng.randrange((end_s - first_s - length_s) // unit_s + 1) * unit_s
@@ -118,7 +124,7 @@ def _cpu_max_all(kind: str, workload: Workload, rng: random.Random) -> Query:
 def _maxima(
     kind: str, fields: tuple[str, ...], hosts: Sequence[str], window: Window, step: str, *, separator: str = ", "
 ) -> Query:
-    """The highest value of each field in every ``step``; ``separator``: as the suite writes its columns."""
+    """Return a query for the maximum of each field per ``step``. ``separator`` joins the columns as TSBS does."""
     selected = separator.join(f"max({name})" for name in fields)
     step_s = {"1m": _MINUTE_S, "1h": _HOUR_S}[step]
     return Query(
@@ -190,6 +196,6 @@ _MAKERS = {
 
 
 def queries(kind: str, workload: Workload, count: int, seed: int = 0) -> list[Query]:
-    """Make ``count`` queries of one kind, with hosts and windows from the seed; raises KeyError for an unknown kind."""
+    """Return ``count`` queries of one type with seeded random hosts and windows. Raise KeyError for an unknown type."""
     rng = random.Random(f"{kind} {seed}")
     return [_MAKERS[kind.partition("-")[0]](kind, workload, rng) for _ in range(count)]

@@ -1,4 +1,4 @@
-"""Tables of the figures of a run, in Markdown."""
+"""Formats the benchmark results as Markdown tables."""
 
 from __future__ import annotations
 
@@ -37,13 +37,13 @@ _COLUMNS = {
 
 @dataclass(frozen=True)
 class Line:
-    """One row of the table: a figure by system."""
+    """One row of the result table: a metric and its value for each system."""
 
     what: str
     values: dict[str, float]
 
     def ratio(self, other: str) -> float | None:
-        """The figure of DSDB divided by that of another system."""
+        """Return DSDB's value divided by the value of the system ``other``, or None if either is missing."""
         if _OURS not in self.values or not self.values.get(other):
             return None
         return self.values[_OURS] / self.values[other]
@@ -59,7 +59,7 @@ def _at(figures: dict[str, Any], *path: str) -> float | None:
 
 
 def lines(figures: dict[str, dict[str, Any]]) -> list[Line]:
-    """All measured figures, in a fixed order."""
+    """Return a table row for each metric that was measured, in a fixed order."""
     paths: list[tuple[str, tuple[str, ...]]] = []
     for name in ("ingest", "ingest-float", "ingest-decimal", "ingest-int", "mixed"):
         paths += [(f"{name}: {what}", (name, key)) for what, key in _INGEST]
@@ -83,7 +83,7 @@ def lines(figures: dict[str, dict[str, Any]]) -> list[Line]:
 
 
 def number(value: float | None) -> str:
-    """Three significant digits, thousands separated."""
+    """Format a number with three significant digits, or with thousands separators if it is 1,000 or more."""
     if value is None:
         return ""
     if abs(value) >= 1000:
@@ -92,7 +92,7 @@ def number(value: float | None) -> str:
 
 
 def table(systems: Sequence[str], found: Sequence[Line]) -> list[list[str]]:
-    """Rows of texts with a header; the last columns are the figures of DSDB divided by those of each other system."""
+    """Return the cells of the result table, including a header row and the ratios of DSDB to each other system."""
     others = [name for name in systems if name != _OURS] if _OURS in systems else []
     rows = [["figure", *systems, *(f"{_OURS} / {name}" for name in others)]]
     for line in found:
@@ -103,7 +103,7 @@ def table(systems: Sequence[str], found: Sequence[Line]) -> list[list[str]]:
 
 
 def markdown(rows: Sequence[Sequence[str]]) -> str:
-    """A Markdown table, its columns aligned so that it reads as text too."""
+    """Format rows as a Markdown table whose columns are also aligned in plain text."""
     widths = [max(len(row[place]) for row in rows) for place in range(len(rows[0]))]
 
     def one(cells: Sequence[str]) -> str:
@@ -115,7 +115,7 @@ def markdown(rows: Sequence[Sequence[str]]) -> str:
 
 
 def comparison(compared: dict[str, dict[str, str]], failures: Sequence[str]) -> str:
-    """List the comparisons of answers and the failures, as Markdown."""
+    """Return a Markdown summary of the query result comparisons and the failures."""
     pairs = sorted({pair for verdicts in compared.values() for pair in verdicts})
     text = ""
     notes = [f"FAILED {failure}" for failure in failures]

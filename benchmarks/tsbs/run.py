@@ -1,4 +1,4 @@
-"""The phases of a run, one system after the other: ingest, queries, restart, load, small writes and disk space."""
+"""Runs the TSBS phases on each system in turn: ingest, queries, restart, load, small writes and disk usage."""
 
 from __future__ import annotations
 
@@ -31,9 +31,10 @@ _LOADED_WARM_UP_S = 1.0
 
 @dataclass(frozen=True)
 class Plan:
-    """Settings of a run. ``budget_s`` limits the time for the repetitions of one kind of query; at least three run.
+    """The settings of a benchmark run.
 
-    ``quiet_s`` replaces the time without a change after which each system's files count as final.
+    ``budget_s`` limits the total time for the repetitions of a query type, which always runs at least three times.
+    ``quiet_s`` overrides how long a system's files must be unchanged before compaction is considered complete.
     """
 
     systems: tuple[str, ...]
@@ -52,7 +53,7 @@ class Plan:
 
 @dataclass
 class Run:
-    """A run with its figures by system, and the answers, which are compared at the end."""
+    """A benchmark run, with the measurements of each system and the query responses that are compared at the end."""
 
     plan: Plan
     root: Path
@@ -92,7 +93,7 @@ class Run:
             phase(system, self.figures[name], *arguments)
 
     def _main(self, system: System, figures: dict[str, Any]) -> None:
-        """Ingest, then queries on a warm server, after a restart and under load, all on the same data."""
+        """Ingest the data, then query it on a warm server, after a restart and under write load."""
         plan = self.plan
         figures["ingest"] = self._ingest(system, "cpu")
         figures["disk"] = {plan.workload.values: figures["ingest"]["bytes_per_value"]}
@@ -109,7 +110,7 @@ class Run:
             self._under_load(system, figures, latencies)
 
     def _ingest(self, system: System, name: str) -> dict[str, Any]:
-        """Send all bodies of one name, then wait until they are written out and merged."""
+        """Send all bodies of a data set, wait until they are flushed and compacted, and return the measurements."""
         before_s = system.usage().cpu_s
         loaded = self.worker.load(name, system.write_target(), self.plan.connections)
         written_s = system.usage().cpu_s
@@ -163,11 +164,11 @@ class Run:
         }
 
     def _under_load(self, system: System, figures: dict[str, Any], latencies: dict[str, dict[str, Any]]) -> None:
-        """Run the same queries during writes of later times at half the measured rate."""
+        """Run the queries again while newer points are written at half the measured ingest rate."""
         rate = figures["ingest"]["rows_per_s"] / 2
         self.worker.start_load("cpu", system.write_target(), self.plan.connections, rate)
         try:
-            time.sleep(_LOADED_WARM_UP_S)  # the load is the point, not an event that could be waited for
+            time.sleep(_LOADED_WARM_UP_S)  # a fixed warm-up period; there is no event to wait for
             for kind in KINDS:
                 self._run_queries(system, kind, latencies, "loaded", seed=2, runs=self.plan.runs)
         finally:
@@ -178,7 +179,7 @@ class Run:
         )
 
     def _small_writes(self, system: System, figures: dict[str, Any]) -> None:
-        """Write the devops data set, and requests with one line."""
+        """Measure the ingestion of the devops data set and of single-line requests."""
         plan = self.plan
         if "mixed" in plan.phases:
             figures["mixed"] = self._ingest(system, "mixed")
@@ -195,7 +196,7 @@ class Run:
         figures["disk"][values] = figures[f"ingest-{values}"]["bytes_per_value"]
 
     def compared(self) -> dict[str, dict[str, str]]:
-        """By kind of query and pair of systems: ``equal``, or the first difference of the answers."""
+        """Return ``equal`` or the first difference in the results, for each query type and pair of systems."""
         found: dict[str, dict[str, str]] = {}
         base, *others = sorted(self.plan.systems, key=("influxdb", "dsdb", "victoria-metrics").index)
         for kind in KINDS if "queries" in self.plan.phases else ():
@@ -215,7 +216,10 @@ class Run:
 
 @contextlib.contextmanager
 def fresh_server(name: str, directory: Path, quiet_s: float | None, failures: list[str]) -> Iterator[System]:
-    """Run a server with an empty database, then delete its files; a failure ends the block and is recorded."""
+    """Yield a fresh server with an empty database, and delete its files afterwards.
+
+    A server failure inside the block is added to ``failures`` instead of being raised.
+    """
     system = SYSTEMS[name](directory)
     system.quiet_s = system.quiet_s if quiet_s is None else quiet_s
     try:

@@ -1,4 +1,4 @@
-"""The compared systems DSDB, InfluxDB and VictoriaMetrics: real servers on loopback, each with its own directory."""
+"""Runs the compared systems (DSDB, InfluxDB, VictoriaMetrics) as real servers on loopback."""
 
 from __future__ import annotations
 
@@ -33,23 +33,26 @@ _SETTLE_TIMEOUT_S = 900.0
 
 @functools.cache
 def compile_modules() -> None:
-    """Compile the daemon's modules, as an installation does: otherwise each start may compile those that changed."""
+    """Byte-compile the daemon's modules as an installation does, so that startup times do not include compilation."""
     compileall.compile_dir(Path(dsdbd.__file__).parent, quiet=1)
 
 
 class ServerFailed(Exception):
-    """A server ended, did not answer in time, or refused a request."""
+    """A server exited, timed out or rejected a request."""
 
 
 class System(ABC):
-    """One server; ``database`` is used for all writes and queries."""
+    """A server under test. ``database`` is used for all writes and queries."""
 
     name: str
     program: str | Path | None
     durable = True
     """Whether acknowledged points survive kill -9."""
     quiet_s = 3.0
-    """Time without a change after which files are final; longer than the pause between rounds of background work."""
+    """The seconds without file changes after which compaction is considered complete.
+
+    This must be longer than the interval between the server's background jobs.
+    """
     flushes_early = True
     """Whether a shard is flushed and compacted seconds after its last write, instead of after the default interval."""
 
@@ -64,7 +67,7 @@ class System(ABC):
 
     @classmethod
     def missing(cls) -> str | None:
-        """Why the system cannot be run here, or None."""
+        """Return the reason why the system cannot run on this host, or None if it can."""
         found = cls.program is not None and shutil.which(cls.program) is not None
         return None if found else f"{cls.name} is not installed"
 
@@ -72,23 +75,23 @@ class System(ABC):
 
     @abstractmethod
     def _command(self) -> list[str]:
-        """Write the configuration; returns the command line."""
+        """Write the server's configuration file and return its command line."""
 
     @abstractmethod
     def _ready(self) -> bool:
-        """Whether the server accepts requests; may raise OSError or BadAnswer."""
+        """Return True if the server accepts requests. May raise OSError or BadAnswer."""
 
     @property
     def log_path(self) -> Path:
-        """File with the server's output."""
+        """The path of the file that captures the server's output."""
         return self.root / "server.log"
 
     def log_end(self, size: int = 1000) -> str:
-        """The last characters of the server's output."""
+        """Return the last ``size`` characters of the server's output."""
         return self.log_path.read_text(errors="replace")[-size:] if self.log_path.exists() else ""
 
     def start(self) -> float:
-        """Start the process; returns the seconds until it accepts requests; raises ServerFailed."""
+        """Start the server and return the seconds until it accepts requests. Raises ServerFailed."""
         self.launch()
         return self.wait_ready()
 
@@ -116,7 +119,10 @@ class System(ABC):
             time.sleep(0.01)
 
     def stop(self, limit_s: float = _STOP_TIMEOUT_S) -> float:
-        """Stop the process; returns the seconds that it took; raises ServerFailed after ``limit_s``, and kills it."""
+        """Stop the server and return the seconds that the shutdown took.
+
+        If it is still running after ``limit_s``, kill it and raise ServerFailed.
+        """
         assert self.process is not None
         began_s = time.monotonic()
         self.process.terminate()
@@ -129,14 +135,14 @@ class System(ABC):
         return time.monotonic() - began_s
 
     def kill(self) -> None:
-        """Kill -9, if it runs."""
+        """Kill the server with SIGKILL if it is running."""
         if self.process is not None:
             self.process.kill()
             self.process.wait()
             self.process = None
 
     def usage(self) -> Usage:
-        """Resource usage of the process and its children since their start."""
+        """Return the resource usage of the server process and its children since they started."""
         assert self.process is not None
         return usage(self.process.pid)
 
@@ -154,7 +160,7 @@ class System(ABC):
     # --- requests
 
     def connect(self, timeout_s: float = 300.0) -> Connection:
-        """Open a connection, on which nothing may take longer than ``timeout_s``."""
+        """Open a connection to the server with a socket timeout of ``timeout_s``."""
         return Connection(self.host, self.port, timeout_s)
 
     def get(self, path: str, **parameters: str) -> HttpAnswer:
@@ -163,7 +169,7 @@ class System(ABC):
             return connection.get(path + ("?" + urllib.parse.urlencode(parameters) if parameters else ""))
 
     def write_target(self) -> Target:
-        """Target of the load generator."""
+        """Return the address and path that the load generator writes to."""
         return Target(self.host, self.port, f"/write?db={self.database}")
 
     @abstractmethod
@@ -172,14 +178,14 @@ class System(ABC):
 
     @abstractmethod
     def query_path(self, query: Query) -> str:
-        """Path and parameters of the GET request for a query."""
+        """Return the path and parameters of the GET request for a query."""
 
     def run_query(self, connection: Connection, query: Query) -> bytes:
-        """Run a query; returns the body of the answer, or raises ServerFailed with the server's error."""
+        """Run a query and return the response body. Raise ServerFailed with the server's error if it fails."""
         return self.get_result(connection, self.query_path(query), query.kind)
 
     def get_result(self, connection: Connection, path: str, what: str) -> bytes:
-        """Send a GET request that must succeed; ``what`` is the name of the query in the error."""
+        """Send a GET request and return the body. On failure, raise ServerFailed, using ``what`` as the query name."""
         answer = connection.get(path)
         if answer.status != 200 or b'"error"' in answer.body[:200]:
             text = answer.body[:500].decode(errors="replace")
@@ -190,14 +196,14 @@ class System(ABC):
 
     @abstractmethod
     def data_directory(self) -> Path:
-        """Directory of the points, without the write-ahead log."""
+        """Return the directory that contains the stored points, excluding the WAL."""
 
     @abstractmethod
     def _busy(self) -> bool:
-        """Whether the server reports pending flushes or merges."""
+        """Return True if the server reports pending flushes or compactions."""
 
     def settle(self, limit_s: float = _SETTLE_TIMEOUT_S) -> float:
-        """Wait until all points are flushed and merged; returns when the last file changed, in seconds from now.
+        """Wait until all points are flushed and compacted, and return the seconds until the last file change.
 
         Raises ServerFailed after ``limit_s``.
         """
@@ -216,7 +222,7 @@ class System(ABC):
             time.sleep(0.2)
 
     def data_bytes(self) -> int:
-        """Size of the points on disk."""
+        """Return the disk space used by the stored points, in bytes."""
         return disk_bytes(self.data_directory())
 
 
@@ -224,7 +230,7 @@ class InfluxApi(System):
     """A server with the HTTP API of InfluxDB 1.x."""
 
     def statement(self, text: str) -> dict[str, Any]:
-        """POST a statement; returns its result, or raises ServerFailed with the server's error."""
+        """POST a statement and return its result. Raise ServerFailed with the server's error if it fails."""
         with self.connect() as connection:
             parameters = urllib.parse.urlencode({"q": text, "db": self.database})
             answer = connection.post(f"/query?{parameters}")
@@ -235,28 +241,29 @@ class InfluxApi(System):
         return dict(result)
 
     def create_database(self) -> None:
-        """CREATE DATABASE."""
+        """Create the benchmark database with CREATE DATABASE."""
         self.statement(f'CREATE DATABASE "{self.database}"')
 
     def query_path(self, query: Query) -> str:
-        """InfluxQL."""
+        """Return the path of the GET request for the InfluxQL form of a query."""
         return self.influxql_path(query.influxql)
 
     def influxql_path(self, text: str) -> str:
-        """Path of the GET request for a statement that only reads."""
+        """Return the path of the GET request for a read-only statement."""
         return f"/query?{urllib.parse.urlencode({'db': self.database, 'q': text})}"
 
 
 class Dsdb(InfluxApi):
-    """The daemon of this project. Every write is synced before its 204; there is no setting for that.
+    """A DSDB server. It always syncs a write to disk before acknowledging it.
 
-    A write may take as long as with InfluxDB: how long one of many shards takes is measured, and not whether it may.
+    The write timeout is raised to the same value as for InfluxDB, so that a write to many shards is measured instead of
+    timing out.
     """
 
     name = "dsdb"
     program = DSDBD
     flush_after = "2s"
-    """Age at which rows are written out."""
+    """The idle time after which a shard's rows are flushed."""
 
     def __init__(self, root: Path, database: str = "benchmark", host: str = HOST) -> None:
         super().__init__(root, database, host)
@@ -285,7 +292,7 @@ class Dsdb(InfluxApi):
         return self.get("/ready").status == 200
 
     def data_directory(self) -> Path:
-        """The shards."""
+        """Return the directory that contains the shards."""
         return self.root / "data"
 
     def _busy(self) -> bool:
@@ -297,9 +304,10 @@ class Dsdb(InfluxApi):
 
 
 class Influxdb(InfluxApi):
-    """InfluxDB 1.x of Debian, every write synced (``wal-fsync-delay`` 0), logs of queries and requests off.
+    """An InfluxDB 1.x server from Debian, with every write synced and query and request logging disabled.
 
-    A body with points of many shards waits for as many syncs: on a slow disk longer than the default limit of 10 s.
+    A request with points for many shards waits for one sync per shard, which can exceed the default write timeout of 10
+    s on a slow disk, so the timeout is raised.
     """
 
     name = "influxdb"
@@ -337,7 +345,7 @@ store-enabled = false
         return self.get("/ping").status == 204
 
     def data_directory(self) -> Path:
-        """The shards and their index of series."""
+        """Return the directory that contains the shards and their series index."""
         return self.root / "data"
 
     def _busy(self) -> bool:
@@ -345,10 +353,10 @@ store-enabled = false
 
 
 def influxdb_is_busy(variables: dict[str, Any]) -> bool:
-    """Whether the variables of an ``influxd`` show points in memory only, or a running merge.
+    """Return True if the debug variables of ``influxd`` show unflushed points or a running compaction.
 
-    The lengths of its queues of merges do not count: when a shard becomes idle, the last length stays for ever. Neither
-    does the write-ahead log: its last file before a crash stays until the next write.
+    Compaction queue lengths are ignored, because an idle shard keeps reporting its last length. The WAL size is also
+    ignored, because the last WAL file from before a crash remains until the next write.
     """
     names = ("memBytes", "snapshotCount")
     found = [module.get("values", {}) for module in variables.values() if isinstance(module, dict)]
@@ -361,13 +369,13 @@ def influxdb_is_busy(variables: dict[str, Any]) -> bool:
 
 
 class VictoriaMetrics(System):
-    """VictoriaMetrics of Debian: it answers a write when the points are in memory and writes them out by itself."""
+    """A VictoriaMetrics server from Debian. It acknowledges writes from memory and flushes them in the background."""
 
     name = "victoria-metrics"
     program = "victoria-metrics"
     durable = False
     quiet_s = 7.0
-    """It flushes parts from memory to files every five seconds, and its metrics do not distinguish the two."""
+    """VictoriaMetrics flushes in-memory parts every five seconds, and its metrics do not show whether it has."""
 
     def _command(self) -> list[str]:
         return [
@@ -387,10 +395,13 @@ class VictoriaMetrics(System):
         return self.get("/health").status == 200
 
     def create_database(self) -> None:
-        """Do nothing: the name of the database is a label."""
+        """Do nothing, because VictoriaMetrics stores the database name as a label."""
 
     def query_path(self, query: Query) -> str:
-        """PromQL without the cache of answers: no query is repeated, and the cache would shift the windows."""
+        """Return the path of the GET request for the PromQL form of a query, with the result cache disabled.
+
+        No query is repeated, and the cache would shift the time windows.
+        """
         asked = query.promql
         parameters = {"query": asked.expression, "nocache": "1"}
         if asked.step_s is None:
@@ -404,11 +415,11 @@ class VictoriaMetrics(System):
         return f"/api/v1/query_range?{urllib.parse.urlencode(parameters)}"
 
     def data_directory(self) -> Path:
-        """Points and index."""
+        """Return the directory that contains the points and the index."""
         return self.root / "data"
 
     def settle(self, limit_s: float = _SETTLE_TIMEOUT_S) -> float:
-        """Flush all points, then wait for the merges."""
+        """Force a flush and a compaction, and return the seconds that both took."""
         self.get("/internal/force_flush")
         written_s = super().settle(limit_s)
         self.get("/internal/force_merge")

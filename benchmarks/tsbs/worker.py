@@ -1,7 +1,7 @@
-"""The load generator in a process of its own, so that it does not share an interpreter with the queries.
+"""Runs the load generator in a separate process, so that it does not share an interpreter with the queries.
 
-It reads one JSON object a line from its standard input and writes one a line to its output; ``Worker`` is the other
-end. Bodies stay in its memory under a name until they are dropped.
+The process reads one JSON command per line from standard input and writes one JSON response per line to standard
+output. ``Worker`` is the client side. Generated request bodies are kept in memory under a name until they are dropped.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _MAKERS = {
 
 
 class _Commands:
-    """Commands of the process; every method returns an object for JSON."""
+    """The commands of the load generator process. Every method returns a JSON-serializable dictionary."""
 
     def __init__(self) -> None:
         self._bodies: dict[str, list[Body]] = {}
@@ -43,7 +43,7 @@ class _Commands:
         self._load: Load | None = None
 
     def make(self, name: str, data: str, workload: dict[str, Any], rows: int) -> dict[str, Any]:
-        """Make bodies of ``rows`` lines; ``data`` is a key of _MAKERS."""
+        """Generate request bodies of ``rows`` lines and store them as ``name``. ``data`` is a key of ``_MAKERS``."""
         self._workloads[name] = Workload(**workload)
         bodies = self._bodies[name] = list(_MAKERS[data](self._workloads[name], rows))
         return {
@@ -53,18 +53,18 @@ class _Commands:
         }
 
     def drop(self, name: str) -> dict[str, Any]:
-        """Delete bodies from memory."""
+        """Release the request bodies of the data set ``name``."""
         del self._bodies[name]
         return {}
 
     def load(self, name: str, target: dict[str, Any], connections: int, limit_s: float) -> dict[str, Any]:
-        """Send all bodies of one name, and none after ``limit_s``."""
+        """Send the bodies of the data set ``name``, stopping early after ``limit_s``."""
         end_s = time.monotonic() + limit_s
         bodies = itertools.takewhile(lambda _: time.monotonic() < end_s, self._bodies[name])
         return Load(Target(**target), bodies, connections).wait().figures()
 
     def one_by_one(self, name: str, target: dict[str, Any], connections: int, count: int) -> dict[str, Any]:
-        """Send the first lines of one name, each as a request."""
+        """Send the first ``count`` lines of the data set ``name``, one line per request."""
         where = Target(**target)
         requests = one_point_requests(iter(self._bodies[name]), count, where)
         return load_one_by_one(where, requests, connections).figures()
@@ -77,17 +77,17 @@ class _Commands:
         return {}
 
     def stop_load(self) -> dict[str, Any]:
-        """Stop the load of ``start_load``."""
+        """Stop the load that ``start_load`` started, and return its statistics."""
         assert self._load is not None
         return self._load.stop().figures()
 
 
 class WorkerFailed(Exception):
-    """A command of the loader failed; the text has its reason."""
+    """A command of the load generator failed. The message contains the reason."""
 
 
 class Worker:
-    """Context manager that runs the process of the load generator, and sends its commands."""
+    """A context manager that starts the load generator process and sends commands to it."""
 
     def __enter__(self) -> Worker:
         self._process = subprocess.Popen(
@@ -116,32 +116,32 @@ class Worker:
         return dict(answer)
 
     def make(self, name: str, data: str, workload: Workload, rows: int) -> dict[str, Any]:
-        """See _Commands.make."""
+        """Generate the data set ``name`` in the load generator, and return its row, value and byte counts."""
         return self._run_command("make", name=name, data=data, workload=asdict(workload), rows=rows)
 
     def drop(self, name: str) -> None:
-        """Delete bodies from memory."""
+        """Release the request bodies of the data set ``name``."""
         self._run_command("drop", name=name)
 
     def load(self, name: str, target: Target, connections: int, limit_s: float = 1e9) -> dict[str, Any]:
-        """Send all bodies of one name, none after ``limit_s``, and return the figures of Loaded."""
+        """Send the bodies of the data set ``name`` for at most ``limit_s``, and return the load statistics."""
         return self._run_command("load", name=name, target=asdict(target), connections=connections, limit_s=limit_s)
 
     def one_by_one(self, name: str, target: Target, connections: int, count: int) -> dict[str, Any]:
-        """Send single lines and return the figures of Loaded."""
+        """Send ``count`` single-line requests and return the load statistics."""
         return self._run_command("one_by_one", name=name, target=asdict(target), connections=connections, count=count)
 
     def start_load(self, name: str, target: Target, connections: int, rate: float) -> None:
-        """Start to send bodies at a fixed rate."""
+        """Start sending request bodies at a fixed rate."""
         self._run_command("start_load", name=name, target=asdict(target), connections=connections, rate=rate)
 
     def stop_load(self) -> dict[str, Any]:
-        """Stop the load; returns the figures of Loaded."""
+        """Stop the fixed-rate load and return its statistics."""
         return self._run_command("stop_load")
 
 
 def main() -> None:
-    """Answer commands until the input ends, also when Ctrl+C tells all programs of a terminal to end."""
+    """Execute commands until standard input is closed. Ctrl+C is ignored, because the parent stops this process."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     commands = _Commands()
     for line in sys.stdin.buffer:
