@@ -192,11 +192,13 @@ def main() -> None:
     """Run the benchmark, print the report and write the result files."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--series", type=int, default=1_000_000)
-    parser.add_argument("--points", type=int, default=3, help="of each series, at least 2")
-    parser.add_argument("--systems", default=",".join(SYSTEMS), help="names, separated by commas")
-    parser.add_argument("--quiet-s", type=float, help="time without a change after which files are final")
-    parser.add_argument("--out", type=Path, default=Path("var/bench"), help="where the results are written")
-    parser.add_argument("--work", type=Path, default=None, help="where the servers keep their files")
+    parser.add_argument("--points", type=int, default=3, help="points per series, at least 2")
+    parser.add_argument("--systems", default=",".join(SYSTEMS), help="comma-separated system names")
+    parser.add_argument(
+        "--quiet-s", type=float, help="seconds without file changes after which compaction is considered complete"
+    )
+    parser.add_argument("--out", type=Path, default=Path("var/bench"), help="directory for the results")
+    parser.add_argument("--work", type=Path, default=None, help="directory for the servers' files")
     options = parser.parse_args()
     end_servers_when_terminated()
     systems = installed_systems(options.systems)

@@ -175,10 +175,12 @@ def main() -> None:
     """Measure each load with each system, and print the table."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--systems", default="dsdb,influxdb")
-    parser.add_argument("--rates", default="200000,0", help="lines a second; 0 for as many as can be sent")
-    parser.add_argument("--seconds", type=float, default=10.0, help="how long a load lasts at its rate")
+    parser.add_argument(
+        "--rates", default="200000,0", help="comma-separated rates in lines per second; 0 means unlimited"
+    )
+    parser.add_argument("--seconds", type=float, default=10.0, help="duration of each load at its rate")
     parser.add_argument("--names", type=int, default=1_000)
-    parser.add_argument("--only", default=",".join(LOADS), help="loads, separated by commas")
+    parser.add_argument("--only", default=",".join(LOADS), help="comma-separated loads to run")
     asked = parser.parse_args()
     end_servers_when_terminated()
     classes = {one.name: one for one in (ListeningDsdb, ListeningInfluxdb)}

@@ -183,9 +183,11 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("scenario", choices=("history", "household"))
     parser.add_argument("--memory-mib", type=int, default=512)
-    parser.add_argument("--gigabytes", type=float, default=2.0, help="line protocol that history writes")
-    parser.add_argument("--days", type=int, default=365, help="days that household writes")
-    parser.add_argument("--pause-s", type=float, default=1.0, help="pause of each client between its queries")
+    parser.add_argument(
+        "--gigabytes", type=float, default=2.0, help="gigabytes of line protocol that the history scenario writes"
+    )
+    parser.add_argument("--days", type=int, default=365, help="days of data that the household scenario writes")
+    parser.add_argument("--pause-s", type=float, default=1.0, help="delay between the queries of each client")
     options = parser.parse_args()
     if options.scenario == "history":
         batches, queries = history_batches(int(options.gigabytes * 1e9)), HISTORY_QUERIES

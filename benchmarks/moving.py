@@ -36,10 +36,10 @@ DSDB = DSDBD.with_name("dsdb")
 def options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--points", type=int, default=10_000_000)
-    parser.add_argument("--items", type=int, default=1_000, help="measurements of one series")
-    parser.add_argument("--weeks", type=int, default=52, help="a shard covers one")
+    parser.add_argument("--items", type=int, default=1_000, help="number of measurements, with one series each")
+    parser.add_argument("--weeks", type=int, default=52, help="weeks of data; each week is one shard")
     parser.add_argument("--seed", type=int, default=123)
-    parser.add_argument("--work", type=Path, default=None, help="where the servers keep their files")
+    parser.add_argument("--work", type=Path, default=None, help="directory for the servers' files")
     return parser.parse_args()
 
 

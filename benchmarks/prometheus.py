@@ -44,10 +44,10 @@ def options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--targets", type=int, default=50)
     parser.add_argument("--scrapes", type=int, default=20)
-    parser.add_argument("--samples", default="500,2000", help="in a request; one run for each number")
+    parser.add_argument("--samples", default="500,2000", help="samples per request; one run for each number")
     parser.add_argument("--connections", type=int, default=8)
     parser.add_argument("--systems", default=",".join(SYSTEMS))
-    parser.add_argument("--work", type=Path, default=None, help="where the servers keep their files")
+    parser.add_argument("--work", type=Path, default=None, help="directory for the servers' files")
     return parser.parse_args()
 
 

@@ -416,10 +416,12 @@ def main() -> None:
     parser.add_argument("--only", default=",".join(_PARTS), help="of " + ", ".join(_PARTS))
     parser.add_argument("--seconds", type=float, default=10.0)
     parser.add_argument("--hosts", type=int, default=100)
-    parser.add_argument("--copy-rows", type=int, default=5_000_000, help="rows that are stored before the copy")
-    parser.add_argument("--live-rate", type=float, default=5_000.0, help="rows a second that are written meanwhile")
-    parser.add_argument("--rounds", type=int, default=3, help="of secrecy")
-    parser.add_argument("--unlimited", action="store_true", help="copy as fast as it goes")
+    parser.add_argument("--copy-rows", type=int, default=5_000_000, help="rows to store before the node is replaced")
+    parser.add_argument(
+        "--live-rate", type=float, default=5_000.0, help="rows per second written during the replacement"
+    )
+    parser.add_argument("--rounds", type=int, default=3, help="repetitions of the secrecy part")
+    parser.add_argument("--unlimited", action="store_true", help="do not throttle shard transfers")
     options = parser.parse_args()
     end_servers_when_terminated()
     print_line(f"load average before: {os.getloadavg()[0]:.1f} on {os.cpu_count()} processors")

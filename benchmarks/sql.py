@@ -129,8 +129,8 @@ def main() -> None:
     """Run the benchmark and print the results."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--scale", type=int, default=100, help="number of hosts")
-    parser.add_argument("--hours", type=float, default=28.0, help="time that the data covers")
-    parser.add_argument("--runs", type=int, default=20, help="repetitions of a kind of question")
+    parser.add_argument("--hours", type=float, default=28.0, help="hours of data to generate")
+    parser.add_argument("--runs", type=int, default=20, help="repetitions of each query type")
     options = parser.parse_args()
     end_servers_when_terminated()
     machine()

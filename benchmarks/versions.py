@@ -247,8 +247,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--commit", default=FIRST_RELEASE, help="the commit to compare this checkout with")
     parser.add_argument("--only", nargs="+", choices=names, default=names, help="the parts to run")
-    parser.add_argument("--rounds", type=int, default=12, help="repetitions of the part cpu")
-    parser.add_argument("--budget-s", type=float, default=3.0, help="time for each kind of query")
+    parser.add_argument("--rounds", type=int, default=12, help="repetitions of the cpu part")
+    parser.add_argument("--budget-s", type=float, default=3.0, help="time budget for each query type")
     arguments = parser.parse_args()
     end_servers_when_terminated()
     with tempfile.TemporaryDirectory() as directory:

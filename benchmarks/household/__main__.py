@@ -31,22 +31,31 @@ from benchmarks.tsbs.worker import Worker
 
 def options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--systems", default="dsdb,influxdb", help="names; victoria-metrics gets no questions")
+    parser.add_argument("--systems", default="dsdb,influxdb", help="comma-separated; victoria-metrics is not queried")
     parser.add_argument("--items", type=int, default=400)
-    parser.add_argument("--weeks", type=int, default=156, help="a shard covers one")
-    parser.add_argument("--points-a-week", type=int, default=14, help="of each item")
-    parser.add_argument("--measurements", type=int, default=10_000, help="of the part measurements: ten points each")
-    parser.add_argument("--fields", type=int, default=8_000, help="of the part sparse")
-    parser.add_argument("--agent-rows", type=int, default=54_000, help="of the part agents")
-    parser.add_argument("--requests", type=int, default=20_000, help="of one point each")
+    parser.add_argument("--weeks", type=int, default=156, help="weeks of data; each week is one shard")
+    parser.add_argument("--points-a-week", type=int, default=14, help="points per item and week")
+    parser.add_argument(
+        "--measurements",
+        type=int,
+        default=10_000,
+        help="number of measurements in the measurements part, with ten points each",
+    )
+    parser.add_argument("--fields", type=int, default=8_000, help="number of fields in the sparse part")
+    parser.add_argument("--agent-rows", type=int, default=54_000, help="number of rows in the agents part")
+    parser.add_argument("--requests", type=int, default=20_000, help="number of requests in the one-point part")
     parser.add_argument("--seed", type=int, default=123)
-    parser.add_argument("--only", default=",".join(PARTS), help="parts, separated by commas")
-    parser.add_argument("--limit-s", type=float, default=60.0, help="cuts off a question or a stop")
-    parser.add_argument("--import-limit-s", type=float, default=600.0, help="cuts off an import, or writing it out")
-    parser.add_argument("--budget-s", type=float, default=1.0, help="time for the repetitions of a question")
-    parser.add_argument("--quiet-s", type=float, help="time without a change after which files are final")
-    parser.add_argument("--out", type=Path, default=Path("var/bench"), help="where the results are written")
-    parser.add_argument("--work", type=Path, default=None, help="where the servers keep their files")
+    parser.add_argument("--only", default=",".join(PARTS), help="comma-separated parts to run")
+    parser.add_argument("--limit-s", type=float, default=60.0, help="timeout for a query or a shutdown")
+    parser.add_argument(
+        "--import-limit-s", type=float, default=600.0, help="timeout for an import, and for flushing it"
+    )
+    parser.add_argument("--budget-s", type=float, default=1.0, help="time budget for the repetitions of each query")
+    parser.add_argument(
+        "--quiet-s", type=float, help="seconds without file changes after which compaction is considered complete"
+    )
+    parser.add_argument("--out", type=Path, default=Path("var/bench"), help="directory for the results")
+    parser.add_argument("--work", type=Path, default=None, help="directory for the servers' files")
     return parser.parse_args()
 
 

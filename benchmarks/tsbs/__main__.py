@@ -24,18 +24,22 @@ from benchmarks.tsbs.worker import Worker
 
 def options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--systems", default=",".join(SYSTEMS), help="names, separated by commas")
+    parser.add_argument("--systems", default=",".join(SYSTEMS), help="comma-separated system names")
     parser.add_argument("--scale", type=int, default=100, help="number of hosts")
-    parser.add_argument("--hours", type=float, default=24.0, help="time that the data covers")
+    parser.add_argument("--hours", type=float, default=24.0, help="hours of data to generate")
     parser.add_argument("--interval-s", type=int, default=10, help="seconds between two rows of a host")
-    parser.add_argument("--values", choices=VALUE_KINDS, default="float", help="of the rows that are asked")
+    parser.add_argument("--values", choices=VALUE_KINDS, default="float", help="value type of the queried data")
     parser.add_argument("--seed", type=int, default=123)
-    parser.add_argument("--runs", type=int, default=20, help="repetitions of a kind of query")
-    parser.add_argument("--budget-s", type=float, default=2.0, help="time for the repetitions of a kind of query")
-    parser.add_argument("--requests", type=int, default=20_000, help="of one point each")
-    parser.add_argument("--quiet-s", type=float, help="time without a change after which files are final")
-    parser.add_argument("--out", type=Path, default=Path("var/bench"), help="where the results are written")
-    parser.add_argument("--work", type=Path, default=None, help="where the servers keep their files")
+    parser.add_argument("--runs", type=int, default=20, help="repetitions of each query type")
+    parser.add_argument(
+        "--budget-s", type=float, default=2.0, help="time budget for the repetitions of each query type"
+    )
+    parser.add_argument("--requests", type=int, default=20_000, help="number of requests in the one-point phase")
+    parser.add_argument(
+        "--quiet-s", type=float, help="seconds without file changes after which compaction is considered complete"
+    )
+    parser.add_argument("--out", type=Path, default=Path("var/bench"), help="directory for the results")
+    parser.add_argument("--work", type=Path, default=None, help="directory for the servers' files")
     for phase in PHASES:
         parser.add_argument(f"--{phase}", action="append_const", const=phase, dest="phases", help="run this phase")
     return parser.parse_args()
