@@ -1,4 +1,4 @@
-"""Which nodes own each shard: one index for each state of the metadata."""
+"""Maps shards to their owners, using an index that is rebuilt whenever the metadata changes."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ if TYPE_CHECKING:
 
 
 def key_of(place: ShardPlace) -> ShardKey:
-    """The key under which the store has a shard."""
+    """Return the key under which the storage engine stores a shard."""
     return shard_key(place.database.name, place.policy, place.shard.id)
 
 
 def shard_key(database: str, policy: RetentionPolicy, shard_id: int) -> ShardKey:
-    """The same for a shard of a policy; it stays when database or policy are renamed."""
+    """Return a shard's storage key, which is unchanged when its database or retention policy is renamed."""
     return ShardKey(*stored_names(database, policy), shard_id)
 
 
 class _Index(NamedTuple):
-    """The index of one state of the metadata; ``elsewhere``: shards that only other nodes own or take."""
+    """The shard index for one metadata state; ``elsewhere`` holds the shards that are not assigned to this node."""
 
     state: MetaState
     places: dict[int, ShardPlace]
@@ -36,13 +36,13 @@ class _Index(NamedTuple):
 
 
 class ShardMap:
-    """The shards in the metadata of one node; any thread may use it.
+    """A thread-safe lookup of the shards in this node's metadata.
 
-    With those that were dropped and can be brought back: their replicas are kept equal until then.
+    Dropped shards that can still be restored are included, because their replicas are kept consistent.
     """
 
     def __init__(self, metadata: Metadata, own_id: Callable[[], int | None]) -> None:
-        """``own_id``: the number of this node as an owner of shards."""
+        """Create the map; ``own_id`` returns this node's data node ID."""
         self._metadata = metadata
         self._own_id = own_id
         self._index: tuple[int | None, _Index] | None = None
@@ -58,19 +58,19 @@ class ShardMap:
         return index
 
     def all(self) -> dict[int, ShardPlace]:
-        """Every shard whose points are kept; not to be changed. The same object until the metadata change."""
+        """Return all retained shards by ID. Do not modify the dict; it is reused until the metadata changes."""
         return self._now().places
 
     def get(self, shard_id: int) -> ShardPlace | None:
-        """The shard of that number, or None."""
+        """Return the shard with the given ID, or None if there is none."""
         return self._now().places.get(shard_id)
 
     def elsewhere(self) -> frozenset[int]:
-        """The shards that only other nodes own or are taking a copy of."""
+        """Return the IDs of the shards that this node neither owns nor is receiving."""
         return self._now().elsewhere
 
     def not_owner(self, shard_id: int) -> NotOwner:
-        """The error for a request about a shard that this node does not own."""
+        """Return the error for a request about a shard that this node does not own."""
         return NotOwner(
             f"data node {self._own_id()} is no owner of shard {shard_id} by its metadata "
             f"(index {self._metadata.state.index})"

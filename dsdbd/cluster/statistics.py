@@ -1,4 +1,4 @@
-"""Counters of the services of this node, for all that show them; each service registers its own."""
+"""The registry in which each service of this node publishes its statistics counters."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ TaggedCounters = list[tuple[dict[str, str], Mapping[str, int | float]]]
 
 
 class Figures(NamedTuple):
-    """The numbers of one thing. ``name`` says of what kind it is, ``tags`` tell it from others of its kind."""
+    """One row of statistics. ``name`` identifies the kind of object, and ``tags`` identify the instance."""
 
     name: str
     tags: dict[str, str]
@@ -18,25 +18,25 @@ class Figures(NamedTuple):
 
 
 class Statistics:
-    """Counters since the start, by service."""
+    """The counters of every registered service, accumulated since startup."""
 
     def __init__(self) -> None:
         self._services: dict[str, Counters] = {}
         self._tagged: dict[str, Callable[[], TaggedCounters]] = {}
 
     def register(self, service: str, counters: Counters) -> None:
-        """Add a service; it continues to update its counters."""
+        """Register a service's counters, which the service continues to update in place."""
         self._services[service] = counters
 
     def register_tagged(self, service: str, rows: Callable[[], TaggedCounters]) -> None:
-        """Add a service that has counters for each of several things, such as destinations."""
+        """Register a function that returns tagged counters, for example one set per destination."""
         self._tagged[service] = rows
 
     def services(self) -> dict[str, dict[str, int]]:
-        """The counters now, without those of several things."""
+        """Return a snapshot of the untagged counters of each service."""
         return {service: dict(counters) for service, counters in self._services.items()}
 
     def figures(self) -> list[Figures]:
-        """All counters now; those of a whole service come before those of its things."""
+        """Return a snapshot of all counters, with untagged rows before tagged rows."""
         whole = [Figures(service, {}, counters) for service, counters in self.services().items()]
         return whole + [Figures(service, *row) for service, rows in self._tagged.items() for row in rows()]

@@ -1,8 +1,8 @@
-"""Commands that change the metadata, as MessagePack; ``envelope`` has the form in which they are proposed.
+"""The commands that change the metadata, encoded as MessagePack; ``envelope`` wraps them for proposal.
 
-Values that do not follow from the state (the time, a password hash, which nodes are down) are decided by the proposer
-and are part of the command, so that it has the same effect on every node. Commands that this version no longer proposes
-stay here, because old Raft logs hold them.
+The proposer supplies every value that cannot be derived from the state (the time, a password hash, the nodes that are
+down), so that a command has the same effect on every node. Commands that this version no longer proposes remain here,
+because old Raft logs contain them.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from dsdbd.model.field_type import FieldType
 
 Int64 = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
 Text = Annotated[str, msgspec.Meta(min_length=1, max_length=512)]
-"""A uuid, an address, a request id: never empty, and short."""
+"""A short, non-empty string such as a UUID, an address or a request ID."""
 ClusterId = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{32}$")]
 
 
 class _Command(msgspec.Struct, frozen=True, array_like=True, tag=True):
-    """Encoded as an array that begins with the name of the class."""
+    """The base class of commands, which are encoded as arrays that start with the class name."""
 
 
 class _Registration(_Command, frozen=True):
@@ -48,9 +48,10 @@ class _NamedInDatabase(_Command, frozen=True):
 
 
 class PolicySpec(msgspec.Struct, frozen=True, array_like=True):
-    """The WITH clause of CREATE DATABASE: terms of the first policy, None where not stated. Durations in ns, 0 = ∞.
+    """The WITH clause of CREATE DATABASE, which describes the first retention policy.
 
-    ``consistency``, here and below: a level, or the empty text for none. Always None before feature level 1.
+    Omitted options are None. Durations are in nanoseconds, and 0 means infinite. In all commands, ``consistency`` is a
+    consistency level or "" for none, and is always None before feature level 1.
     """
 
     name: str | None = None
@@ -62,54 +63,55 @@ class PolicySpec(msgspec.Struct, frozen=True, array_like=True):
 
 # --- cluster and nodes
 class InitCluster(_Command, frozen=True):
-    """Set the cluster id, 32 hex digits. Gives ClusterInitialized; another id than the present is refused."""
+    """Set the cluster ID (32 hex digits) and return ClusterInitialized. Rejected if a different ID is set."""
 
     cluster_id: ClusterId
 
 
 class RaiseFeatureLevel(_Command, frozen=True):
-    """Apply the following commands by the rules of this level (``state.FEATURE_LEVEL``).
+    """Apply later commands by the rules of this feature level (``state.FEATURE_LEVEL``).
 
-    It is proposed when every node knows them, because the first release does not know this command. A level is never
-    lowered.
+    The command is proposed only once every node supports the level, because the first release cannot decode it. The
+    level is never lowered.
     """
 
     level: Int64
 
 
 class CreateMetaNode(_Registration, frozen=True):
-    """Register a meta node, or its changed addresses. Gives NodeRegistered."""
+    """Register a meta node or update its addresses. Returns NodeRegistered."""
 
 
 class CreateDataNode(_Registration, frozen=True):
-    """Register a data node, or its changed addresses. Gives NodeRegistered."""
+    """Register a data node or update its addresses. Returns NodeRegistered."""
 
 
 class CreateQueryNode(_Registration, frozen=True):
-    """Register a node without another role, or its changed addresses. Gives NodeRegistered. Needs feature level 2."""
+    """Register a query-only node or update its addresses. Returns NodeRegistered. Needs feature level 2."""
 
 
 class UpdateMetaNode(_Registration, frozen=True):
-    """Change the addresses of a registered meta node. Gives NodeRegistered."""
+    """Change the addresses of a registered meta node. Returns NodeRegistered."""
 
 
 class UpdateDataNode(_Registration, frozen=True):
-    """Change the addresses of a registered data node. Gives NodeRegistered."""
+    """Change the addresses of a registered data node. Returns NodeRegistered."""
 
 
 class DropMetaNode(_Command, frozen=True):
-    """Remove a meta node and tombstone it; the last one is refused."""
+    """Remove a meta node and record its removal. Rejected for the last meta node."""
 
     id: Int64
     reason: str = ""
 
 
 class DropDataNode(_Command, frozen=True):
-    """Remove a data node from the cluster and from the owners of all shards, or a query node. Gives ShardsOrphaned.
+    """Remove a data node or query node from the cluster and from all shard owners. Returns ShardsOrphaned.
 
-    Without ``force`` it is refused for the last node and for the last copy of a shard. With it, a shard that loses its
-    last copy begins empty on the node that ``orphan_owners`` names (shard id to node id) or else on the node with the
-    fewest shards of the group; when no data node is left the groups are deleted.
+    Without ``force``, the command is rejected for the last data node and for the last replica of a shard. With
+    ``force``, a shard that loses its last replica restarts empty on the node given in ``orphan_owners`` (shard ID to
+    node ID), or otherwise on the node with the fewest shards of the group. If no data node remains, the shard groups
+    are deleted.
     """
 
     id: Int64
@@ -119,10 +121,10 @@ class DropDataNode(_Command, frozen=True):
 
 
 class SetDraining(_Command, frozen=True):
-    """Start or end the drain of a data node, which moves its shards away and gets no new ones.
+    """Start or stop draining a data node. A draining node hands off its shards and receives no new ones.
 
-    It is refused for the last node that does not drain. The start cancels copies that the node is receiving, the end
-    those that replace it. ``leaves``: the node is removed at the end; needs feature level 2.
+    The command is rejected for the last node that is not draining. Starting cancels transfers to the node, and stopping
+    cancels transfers that replace it. ``leaves`` removes the node once it is drained, and needs feature level 2.
     """
 
     node_id: Int64
@@ -131,14 +133,14 @@ class SetDraining(_Command, frozen=True):
 
 
 class SetZone(_Command, frozen=True):
-    """Set the zone of a node in all its roles; empty: none. Needs feature level 2."""
+    """Set the zone of a node in all its roles, or clear it with "". Needs feature level 2."""
 
     uuid: Text
     zone: Annotated[str, msgspec.Meta(max_length=MAX_ZONE_CHARACTERS)]
 
 
 class PauseNode(_Command, frozen=True):
-    """Expect a node to be away until a time, in all its roles; 0 ends the pause. Needs feature level 2."""
+    """Pause a node for maintenance until ``until_ns``; 0 ends the pause. Needs feature level 2."""
 
     uuid: Text
     until_ns: Int64
@@ -146,11 +148,11 @@ class PauseNode(_Command, frozen=True):
 
 # --- databases and retention policies
 class CreateDatabase(_Command, frozen=True):
-    """Create a database; the same one again is no error.
+    """Create a database; repeating the command is not an error.
 
-    ``policy`` becomes its default policy. Without it, and with ``autocreate``, the infinite policy ``autogen`` is
-    created. Where no number of copies is stated there is one per data node, but at most ``max_replicas`` (0: no bound),
-    and more when nodes join (RaiseReplication).
+    ``policy`` becomes the default retention policy. Without it, ``autocreate`` creates the infinite retention policy
+    ``autogen``. The replication factor defaults to the number of data nodes, up to ``max_replicas`` (0 means
+    unlimited), and then grows as nodes join (RaiseReplication).
     """
 
     name: str
@@ -160,9 +162,9 @@ class CreateDatabase(_Command, frozen=True):
 
 
 class DropDatabase(_Command, frozen=True):
-    """Drop a database, its shards and the privileges on it; an unknown name is no error.
+    """Drop a database, its shards and the privileges on it; an unknown name is not an error.
 
-    ``keep_ns``, here and below: the time in which Undrop can restore it. 0: its files are deleted at once.
+    In all drop commands, ``keep_ns`` is how long Undrop can restore the object; 0 deletes its files immediately.
     """
 
     name: str
@@ -170,7 +172,10 @@ class DropDatabase(_Command, frozen=True):
 
 
 class CreateRetentionPolicy(_NamedInDatabase, frozen=True):
-    """Create a policy; the same one again is no error. Durations in ns; shard duration 0 = chosen from duration."""
+    """Create a retention policy; repeating the command is not an error.
+
+    Durations are in nanoseconds. A shard group duration of 0 is derived from the retention duration.
+    """
 
     duration_ns: Int64
     replica_n: Int64
@@ -180,7 +185,7 @@ class CreateRetentionPolicy(_NamedInDatabase, frozen=True):
 
 
 class UpdateRetentionPolicy(_NamedInDatabase, frozen=True):
-    """Change the terms that are not None; shard groups that exist stay as they are."""
+    """Change the retention policy options that are not None; existing shard groups are unaffected."""
 
     duration_ns: Int64 | None = None
     replica_n: Int64 | None = None
@@ -190,29 +195,30 @@ class UpdateRetentionPolicy(_NamedInDatabase, frozen=True):
 
 
 class RaiseReplication(_Command, frozen=True):
-    """Raise automatic numbers of copies to one per data node, ``cap`` at most (0: no bound).
+    """Raise automatic replication factors to the number of data nodes, up to ``cap`` (0 means unlimited).
 
-    A number is never lowered. Shard groups that exist stay as they are; they get their copies by BeginMoves.
+    A replication factor is never lowered. Existing shard groups get their additional replicas through BeginMoves.
     """
 
     cap: Int64
 
 
 class SetDefaultRetentionPolicy(_NamedInDatabase, frozen=True):
-    """Make a policy the default of its database, for writes and queries that name none."""
+    """Make a retention policy the default for writes and queries that do not specify one."""
 
 
 class DropRetentionPolicy(_NamedInDatabase, frozen=True):
-    """Drop a policy and its shards; an unknown name is no error, the alias of ``autogen`` is refused."""
+    """Drop a retention policy and its shards. An unknown name is ignored; the ``autogen`` alias is rejected."""
 
     keep_ns: Int64 = 0
 
 
 # --- shard groups
 class CreateShardGroups(_Command, frozen=True):
-    """Create the shard groups that are missing to cover each time. Gives CoveringShardGroups, each group once.
+    """Create any shard groups needed to cover ``times_ns``. Returns CoveringShardGroups, without duplicates.
 
-    ``avoid`` names data nodes that are down for the proposer; they get no shard while there are enough others.
+    ``avoid`` lists the data nodes that the proposer considers down; they get shards only if there are too few other
+    nodes.
     """
 
     database: str
@@ -222,7 +228,7 @@ class CreateShardGroups(_Command, frozen=True):
 
 
 class DeleteShardGroup(_Command, frozen=True):
-    """Mark a group deleted, so that its owners delete the shards; the same again is no error."""
+    """Mark a shard group as deleted, so that its owners delete the shards. Idempotent."""
 
     database: str
     policy: str
@@ -231,15 +237,15 @@ class DeleteShardGroup(_Command, frozen=True):
 
 
 class PruneShardGroups(_Command, frozen=True):
-    """Remove groups from the metadata that were deleted before ``deleted_before_ns``."""
+    """Remove the shard groups that were deleted before ``deleted_before_ns`` from the metadata."""
 
     deleted_before_ns: Int64
 
 
 class DropShard(_Command, frozen=True):
-    """Drop the points of one shard: a new, empty shard with the same owners takes its place in the group.
+    """Drop a shard's points by replacing it with a new, empty shard that has the same owners.
 
-    A group of one shard is deleted instead. An unknown id is no error.
+    If the group has only one shard, the group is deleted instead. An unknown ID is not an error.
     """
 
     id: Int64
@@ -247,10 +253,11 @@ class DropShard(_Command, frozen=True):
 
 
 class Undrop(_Command, frozen=True):
-    """Restore a dropped object. Gives Undropped.
+    """Restore a dropped object. Returns Undropped.
 
-    ``name``: another name for the database or policy; empty: its former name. An object that was created under that
-    name since, and has points, gets the name ``beside``, which must be free; without it the command is refused.
+    ``name`` is a new name for the database or retention policy, or "" to keep the original name. If an object with
+    points has since been created under that name, it is renamed to ``beside``, which must be an unused name; otherwise
+    the command is rejected.
     """
 
     id: Int64
@@ -259,21 +266,21 @@ class Undrop(_Command, frozen=True):
 
 
 class FreeDropped(_Command, frozen=True):
-    """Delete the files of dropped objects for good; an unknown id is no error."""
+    """Permanently delete the files of dropped objects; an unknown ID is not an error."""
 
     ids: tuple[Int64, ...]
 
 
 class AddShardOwner(_ShardCopy, frozen=True):
-    """Add a data node to the owners of a shard. To be proposed when its copy is complete."""
+    """Add a data node to the owners of a shard. Propose this only once the node's replica is complete."""
 
 
 class RemoveShardOwner(_ShardCopy, frozen=True):
-    """Remove a data node from the owners of a shard; the last owner is refused."""
+    """Remove a data node from the owners of a shard. Rejected for the last owner."""
 
 
 class ShardMove(msgspec.Struct, frozen=True, array_like=True):
-    """Assigns a copy of a shard to a data node, in place of the owner ``replaces``, or (0) in addition to all."""
+    """A transfer of a shard to a data node, which replaces the owner ``replaces`` or (if 0) adds a replica."""
 
     shard_id: Int64
     node_id: Int64
@@ -281,26 +288,26 @@ class ShardMove(msgspec.Struct, frozen=True, array_like=True):
 
 
 class BeginMoves(_Command, frozen=True):
-    """Assign copies of shards to data nodes, until CompleteMove or CancelMoves.
+    """Start shard transfers, which remain pending until CompleteMove or CancelMoves.
 
-    All or nothing. Refused: a shard or node that does not exist, a node that owns the shard already or is receiving a
-    copy, a node that is draining, a replaced node that is no owner or is being replaced already.
+    The command is atomic. It is rejected if a shard or node does not exist, if a target already owns or is receiving
+    the shard, if a target is draining, or if a replaced node is not an owner or is already being replaced.
     """
 
     moves: tuple[ShardMove, ...]
 
 
 class CompleteMove(_ShardCopy, frozen=True):
-    """The node's copy is complete: it becomes an owner, and the replaced owner loses the shard, in one step.
+    """Complete a shard transfer: atomically make the target an owner and remove the owner that it replaces.
 
-    The same again is no error; it is refused when the move was cancelled.
+    The command is idempotent, and is rejected if the transfer was cancelled.
     """
 
 
 class CancelMoves(_Command, frozen=True):
-    """Cancel the moves that match receiving node, shard and replaced owner (0: any).
+    """Cancel the shard transfers that match the target node, shard and replaced owner (0 matches any).
 
-    That no move matches is no error.
+    It is not an error if no transfer matches.
     """
 
     node_id: Int64 = 0
@@ -310,9 +317,9 @@ class CancelMoves(_Command, frozen=True):
 
 # --- field types
 class CreateFields(_Command, frozen=True):
-    """Fix the types of new fields: measurement to field key to type. Gives FixedFieldTypes.
+    """Record the types of new fields, keyed by measurement and field key. Returns FixedFieldTypes.
 
-    A field that has another type keeps it and is reported; that is no error of the command.
+    An existing field with a different type keeps its type and is reported as a conflict; the command still succeeds.
     """
 
     database: str
@@ -321,7 +328,7 @@ class CreateFields(_Command, frozen=True):
 
 
 class DropMeasurementSchema(_Command, frozen=True):
-    """Remove the field types of a measurement from all policies of a database."""
+    """Remove a measurement's field types from all retention policies of a database."""
 
     database: str
     measurement: str
@@ -329,9 +336,9 @@ class DropMeasurementSchema(_Command, frozen=True):
 
 # --- users
 class CreateUser(_Command, frozen=True):
-    """Create a user; the same name, hash and admin again is no error.
+    """Create a user; repeating the command with the same name, hash and admin flag is not an error.
 
-    ``first``: the client sent no credentials, so the command is refused once there is an administrator.
+    ``first`` means that the client sent no credentials, so the command is rejected once an administrator exists.
     """
 
     name: str
@@ -369,11 +376,10 @@ class SetAdminPrivilege(_Command, frozen=True):
 
 
 class DeclareAuthentication(_Command, frozen=True):
-    """Declare the setting ``[http] auth-enabled`` of one node. Needs feature level 1.
+    """Report one node's ``[http] auth-enabled`` setting. Needs feature level 1.
 
-    When all nodes have it enabled, authentication is required at every node from then on. That ends when the last node
-    that has it enabled is configured to have it disabled; a node that never had it enabled, or leaves the cluster, does
-    not end it.
+    Once all nodes have enabled it, every node requires authentication. The requirement is lifted only when the last
+    node that has it enabled disables it, not when a node joins without it or leaves the cluster.
     """
 
     uuid: Text
@@ -382,13 +388,13 @@ class DeclareAuthentication(_Command, frozen=True):
 
 # --- continuous queries and subscriptions
 class CreateContinuousQuery(_NamedInDatabase, frozen=True):
-    """Store a continuous query; the same text again (case ignored) is no error."""
+    """Store a continuous query; repeating the same query (ignoring case) is not an error."""
 
     query: str
 
 
 class DropContinuousQuery(_NamedInDatabase, frozen=True):
-    """Remove a continuous query; an unknown one is no error."""
+    """Remove a continuous query; an unknown name is not an error."""
 
 
 class ContinuousQueryRun(msgspec.Struct, frozen=True, array_like=True):
@@ -400,13 +406,13 @@ class ContinuousQueryRun(msgspec.Struct, frozen=True, array_like=True):
 
 
 class RecordContinuousQueryRuns(_Command, frozen=True):
-    """Store the progress of continuous queries; queries that were dropped meanwhile are skipped."""
+    """Store the progress of continuous queries, skipping any that have since been dropped."""
 
     runs: tuple[ContinuousQueryRun, ...]
 
 
 class CreateSubscription(_Command, frozen=True):
-    """Copy the points of a policy to ``destinations``, URLs of scheme http, https or udp with a port."""
+    """Forward a retention policy's writes to ``destinations``, which are http, https or udp URLs with a port."""
 
     database: str
     policy: str
@@ -424,9 +430,10 @@ class DropSubscription(_Command, frozen=True):
 
 
 class RecordBackup(_Command, frozen=True):
-    """Note the begin or the end of a backup, or None to forget the last one.
+    """Record the start or end of a backup, or clear the last backup if ``run`` is None.
 
-    It is refused where the newest one did not begin at ``previous_ns``, 0 for none: so two nodes do not begin at once.
+    The command is rejected unless the latest backup started at ``previous_ns`` (0 if there is none), which prevents two
+    nodes from starting a backup concurrently.
     """
 
     run: BackupRun | None

@@ -9,7 +9,7 @@ from dsdbd.meta.commands import Command, Int64, Text
 
 
 class Envelope(msgspec.Struct, frozen=True, array_like=True):
-    """A command with the proposer's time, and a request id that stays the same when the proposal is repeated."""
+    """A command with the proposer's timestamp and a request ID that is unchanged across retries."""
 
     request_id: Text
     now_ns: Int64
@@ -21,14 +21,14 @@ _envelope_decoder = msgpack_decoder(Envelope)
 
 
 def encode_envelope(envelope: Envelope) -> bytes:
-    """The bytes that Raft orders; the proposer checks that there are at most limits.MAX_COMMAND_BYTES."""
+    """Encode an envelope for the Raft log; the caller enforces limits.MAX_COMMAND_BYTES."""
     return _encoder.encode(envelope)
 
 
 def decode_envelope(data: bytes) -> Envelope:
-    """The envelope in ``data``.
+    """Decode an envelope.
 
-    Raises ValueError: the bytes are no envelope, or hold a command this version does not know.
+    Raises ValueError if the bytes are malformed or hold a command that this version does not support.
     """
     try:
         return _envelope_decoder.decode(data)

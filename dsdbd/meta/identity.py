@@ -1,8 +1,8 @@
-"""The identity of this node: one small file, ``node.json`` in the metadata directory, replaced atomically.
+"""The node's identity, stored in ``node.json`` in the metadata directory and replaced atomically.
 
-The file is written before other nodes learn of this one, so after a crash at any point the node knows how far it came:
-``founding`` and ``joining`` are continued, ``member`` is final. A directory with Raft data and no identity is refused,
-because a node that lost its identity may also have lost its votes.
+The file is written before other nodes learn of this node, so a crash at any point can be recovered: ``founding`` and
+``joining`` are resumed, and ``member`` is final. A directory with Raft data but no identity is rejected, because a node
+that lost its identity may also have lost its votes.
 """
 
 from __future__ import annotations
@@ -22,16 +22,18 @@ if TYPE_CHECKING:
 
 FILE_NAME = "node.json"
 FORMAT = 2
-"""Format of a node whose segments may have the third format: the first release, which would quarantine them all as
-damaged, refuses to start with it. 1 is the same without such segments."""
+"""The identity format of a node that may have segments in format 3; format 1 is otherwise identical.
+
+The first release would quarantine such segments as corrupt, so this value prevents it from starting.
+"""
 MOVE_ASIDE = "move its meta, data, wal and hh directories to another place (never delete what may be the only copy)"
-"""Advice for the directories of a machine that is to become a new node."""
+"""The advice on what to do with the directories of a host that will rejoin as a new node."""
 _WRITING = threading.Lock()
 """Writers share one temporary file, and a write continues after its task is cancelled."""
 
 
 class Phase(enum.Enum):
-    """Progress of the node on its way to a member of a cluster."""
+    """The node's progress towards cluster membership."""
 
     FOUNDING = "founding"
     JOINING = "joining"
@@ -39,14 +41,15 @@ class Phase(enum.Enum):
 
 
 class Identity(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """The content of ``node.json``.
+    """The contents of ``node.json``.
 
-    ``uuid``: random, never shared by two nodes. ``tcp_addr``: the address by which the cluster knows the node.
-    ``voters``: Raft addresses of the voters when the node founded or joined its cluster; only the first start uses
-    them. While the only voter of a cluster changes its address: the addresses that its vote may have.
-    ``meta_id`` and ``data_id``: the ids in SHOW SERVERS; None before the registration, or without the role.
-    ``follows``: a meta node that has no vote now, and so no Raft log. ``recovered_ns``: the recovery since which its
-    Raft log counts (``MetaState.recovered_ns``). Versions that do not know these two refuse a file that has them.
+    ``uuid`` is random and unique to the node. ``tcp_addr`` is the address by which the cluster knows the node.
+    ``voters`` holds the voters' Raft addresses when the node bootstrapped or joined, for use at the first startup;
+    while a sole voter changes its address, it holds every address that the voter may have. ``meta_id`` and ``data_id``
+    are the IDs in SHOW SERVERS, or None if the role is not registered.
+
+    ``follows`` marks a meta node that is not a voter and so has no Raft log. ``recovered_ns`` identifies the recovery
+    to which its Raft log belongs (``MetaState.recovered_ns``). Older versions reject a file with these two fields.
     """
 
     uuid: str
@@ -62,12 +65,12 @@ class Identity(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_def
 
     @property
     def raft_cluster(self) -> str:
-        """The name of the cluster in Raft: nodes from before and after a recovery refuse each other."""
+        """The cluster name used by Raft. A recovery changes it, so that unrecovered nodes are rejected."""
         return f"{self.cluster_id}, recovered at {self.recovered_ns}" if self.recovered_ns else self.cluster_id
 
 
 def load_identity(meta_dir: Path) -> Identity | None:
-    """The stored identity, or None in a directory that was never used.
+    """Return the stored identity, or None if the directory has never been used.
 
     Raises StorageFailed after an I/O error, StorageCorrupt for a corrupt file, and IdentityError for Raft data without
     an identity.
@@ -98,19 +101,19 @@ def load_identity(meta_dir: Path) -> Identity | None:
 
 
 def save_identity(meta_dir: Path, identity: Identity) -> None:
-    """Store the identity; durable on return."""
+    """Write the identity atomically and durably."""
     data = msgspec.json.format(msgspec.json.encode(identity), indent=2)
     with _WRITING:
         write_atomic(meta_dir / FILE_NAME, data + b"\n", mode=0o640)
 
 
 def is_being_renamed(identity: Identity) -> bool:
-    """Whether the only voter of a cluster was stopped while it changed its address to another one of ``voters``."""
+    """Return True if a cluster's sole voter was stopped in the middle of an address change."""
     return identity.phase is not Phase.JOINING and len(identity.voters) > 1 and identity.tcp_addr in identity.voters
 
 
 def replace_member(meta_id: int | None = None, data_id: int | None = None) -> str:
-    """Advice to replace a member that cannot start again. The statements refuse where no other node has its points."""
+    """Return advice on replacing a member that cannot start, for use in error messages."""
     meta = "DROP META SERVER" + (f" {meta_id}" if meta_id is not None else "")
     data = "DROP DATA SERVER" + (f" {data_id}" if data_id is not None else "")
     return (

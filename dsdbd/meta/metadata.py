@@ -28,12 +28,14 @@ _ATTEMPT_TIMEOUT_S = 2.0
 _MIN_PAUSE_S = 0.05
 _MAX_PAUSE_S = 0.5
 _CATCH_UP_S = 10.0
-"""Longest time until this node has applied a committed change. A node without a vote may just have sent a long poll to
-a meta node that is cut off from the others; that alone takes half of the time."""
+"""The longest wait for a committed change to be applied locally.
+
+A non-voter can spend half of this time in a long poll to a partitioned meta node.
+"""
 
 
 class ProposalFailed(Exception):
-    """A backend could not get a command committed; with ``outcome_unknown`` it may have been, or may still be."""
+    """A backend could not commit a command. If ``outcome_unknown`` is set, the command may still commit."""
 
     def __init__(self, reason: str, *, outcome_unknown: bool) -> None:
         super().__init__(reason)
@@ -42,32 +44,32 @@ class ProposalFailed(Exception):
 
 
 class Backend(Protocol):
-    """Gets commands committed, and publishes new states to ``Metadata``."""
+    """The interface that commits commands and publishes new states to ``Metadata``."""
 
     @property
     def raft(self) -> RaftNode | None:
-        """The Raft node of a member that votes."""
+        """The local Raft node, or None for a follower backend."""
         ...
 
     async def propose(self, envelope: bytes, timeout_s: float) -> bytes:
-        """The encoded result of a committed command; raises ProposalFailed, or DSDBError where a peer refused."""
+        """Commit a command and return its encoded result. Raises ProposalFailed, or a peer's DSDBError."""
         ...
 
     async def barrier(self, timeout_s: float) -> int:
-        """An index that was committed after the call began; raises ProposalFailed."""
+        """Return an index that was committed after this call started. Raises ProposalFailed."""
         ...
 
     def leader(self) -> str:
-        """Raft address of the leader as this node knows it; empty when it knows none."""
+        """Return the Raft address of the known leader, or "" if there is none."""
         ...
 
     async def stop(self) -> None:
-        """End the backend; idempotent."""
+        """Stop the backend; idempotent."""
         ...
 
 
 class Metadata:
-    """The newest applied state; waits for states and proposes changes. To be used on the event loop that created it."""
+    """Holds the latest applied metadata and proposes changes. Use it on the event loop that created it."""
 
     def __init__(self, clock: Clock) -> None:
         self.state = MetaState()
@@ -84,7 +86,7 @@ class Metadata:
         self._listeners.append(listener)
 
     def publish(self, state: MetaState) -> None:
-        """Make ``state`` the newest one. Any thread may call it, thousands of times a second."""
+        """Publish ``state`` as the latest state. Thread-safe, and cheap enough for thousands of calls a second."""
         wake = self._published is None
         self._published = state
         if wake:
@@ -102,7 +104,7 @@ class Metadata:
             listener(state)
 
     async def wait_index(self, index: int, timeout_s: float) -> bool:
-        """Wait until ``state.index`` is at least ``index``; False when ``timeout_s`` passed first."""
+        """Wait until ``state.index`` reaches ``index``; return False on timeout or shutdown."""
         if self.state.index >= index:
             return True
         if self._stopping:
@@ -118,32 +120,31 @@ class Metadata:
         return self.state.index >= index
 
     def stop_waiting(self) -> None:
-        """Wake every waiter: the daemon ends, and waits for the requests under way."""
+        """Wake all waiters at shutdown, so that in-flight requests can finish."""
         self._stopping = True
         for waiter in self._waiters:
             if not waiter.done():
                 waiter.set_result(None)
 
     def leader(self) -> str:
-        """Raft address of the leader as this node knows it; empty when it knows none."""
+        """Return the Raft address of the known leader, or "" if there is none."""
         return "" if self.backend is None else self.backend.leader()
 
     @property
     def raft(self) -> RaftNode | None:
-        """The Raft node of this node; None while it has no vote."""
+        """The local Raft node, or None if this node is not a voter."""
         return None if self.backend is None else self.backend.raft
 
     def has_leader(self) -> bool:
-        """Whether this node knows a leader of the meta nodes that a majority follows."""
+        """Return True if this node knows a leader that has a quorum."""
         return bool(self.leader()) if self.raft is None else self.raft.follows_leader()
 
     async def propose(self, command: Command, *, timeout_s: float = 5.0) -> Result:
         """Commit a command and return its successful result; this node's ``state`` then includes the change.
 
-        Raises MetaRefused when the state machine refuses the command, NoLeader or DiskFull when it certainly was not
-        committed. Raises OutcomeUnknown when it may have been, and when it was but this node has not applied it in
-        time: the caller would continue on metadata without its own change. All attempts have the same request id, so
-        the command is applied once.
+        Raises MetaRefused if the state machine rejects the command, and NoLeader or DiskFull if it was definitely not
+        committed. Raises OutcomeUnknown if it may have been committed, or was committed but not applied locally in
+        time. All attempts use the same request ID, so the command is applied at most once.
         """
         envelope = Envelope(request_id=uuid.uuid4().hex, now_ns=self._clock.now_ns(), command=command)
         encoded = encode_envelope(envelope)
@@ -164,7 +165,10 @@ class Metadata:
         return result
 
     async def propose_encoded(self, envelope: bytes, *, timeout_s: float) -> bytes:
-        """Commit an encoded envelope and return the encoded result, also that of a refusal; raises as ``propose``."""
+        """Commit an encoded envelope and return the encoded result, even if the command was rejected.
+
+        Raises NoLeader, DiskFull and OutcomeUnknown as ``propose`` does.
+        """
         deadline_s = self._loop.time() + timeout_s
         outcome_unknown = False
         pause_s = _MIN_PAUSE_S

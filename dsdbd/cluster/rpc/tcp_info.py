@@ -1,4 +1,4 @@
-"""The kernel's figures of a TCP connection (TCP_INFO), which do not depend on how busy programs are."""
+"""Reads the kernel's statistics for a TCP connection (TCP_INFO), which are unaffected by process load."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ import sys
 from dsdbd.cluster.rpc.link_quality import LinkReading
 
 _FIGURES = struct.Struct("=68xI28xI32xI76xI")
-"""Of struct tcp_info in linux/tcp.h: tcpi_rtt, tcpi_total_retrans, tcpi_segs_out and tcpi_dsack_dups."""
+"""The fields tcpi_rtt, tcpi_total_retrans, tcpi_segs_out and tcpi_dsack_dups of struct tcp_info (linux/tcp.h)."""
 _LEAST_BYTES = 140
-"""Linux before 4.19 does not report packets that were resent needlessly."""
+"""The minimum usable size of the struct. Linux before 4.19 does not report spurious retransmissions."""
 
 
 def read(sock: socket.socket) -> LinkReading | None:
-    """The figures now; None for a closed connection, and on systems without them."""
+    """Return a socket's TCP statistics, or None if it is closed or the platform does not provide them."""
     if not sys.platform.startswith("linux") or sock.fileno() < 0:
         return None
     try:

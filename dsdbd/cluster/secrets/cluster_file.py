@@ -1,4 +1,4 @@
-"""The secret in the cluster file: new nodes adopt it, and it becomes stale when the cluster renews its secret."""
+"""Handles the secret in the cluster file, which new nodes adopt and which becomes stale after a renewal."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ _ADOPTED_NAME = "cluster.secret.adopted"
 
 
 def is_new_to_node(file: ClusterFile, meta_dir: Path) -> bool:
-    """Return True if the file contains a secret that this node has never had.
+    """Return True if the cluster file contains a secret that this node has never had.
 
-    If the node has had it, the node's present secret comes from a renewal or an invitation and takes precedence.
+    If the node had that secret before, its current secret comes from a renewal or an invitation and takes precedence.
     """
     own = meta_dir / FILE_NAME
     if not file.secret or not own.exists():

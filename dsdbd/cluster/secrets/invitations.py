@@ -33,35 +33,35 @@ log = structlog.get_logger("membership")
 
 
 class Invitation(msgspec.Struct, frozen=True):
-    """What the new machine is started with: ``-join`` and ``-invitation``."""
+    """The ``-join`` and ``-invitation`` values with which to start a new node."""
 
     join: str
     invitation: str
     seconds: int
-    """How long it is valid."""
+    """The lifetime of the invitation."""
 
 
 class Grant(msgspec.Struct, frozen=True):
-    """What an invited node receives. There are several secrets if a renewal is unfinished; the node uses the first."""
+    """The secrets that an invited node receives. During a renewal there are several, and the node uses the first."""
 
     secrets: tuple[bytes, ...]
     cluster_id: str = ""
     """Empty if the member runs version 0.2.0, which sends only its secret."""
 
     def encode(self) -> bytes:
-        """Return the body of the response to a node that requests this form."""
+        """Encode the grant as the response body for a node that sent ``?grant=1``."""
         return _GRANT_PREFIX + encode(self)
 
 
 class Invitations:
-    """The open invitations of this node."""
+    """Issues and redeems this node's single-use invitations."""
 
     def __init__(self, node: LocalNode) -> None:
         self._node = node
         self._open: dict[str, float] = {}
 
     async def make(self) -> Invitation:
-        """A new invitation. Raises RequestError where the cluster has no secret."""
+        """Create an invitation. Raises RequestError if the cluster has no secret or too many are open."""
         node = self._node
         contexts = await node.peers.security.contexts()
         if contexts is None or not node.peers.security.secret:

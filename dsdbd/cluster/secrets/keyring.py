@@ -26,7 +26,7 @@ _REPEAT = 'run "dsdb node renew-secret" again'
 
 
 class Step(enum.Enum):
-    """What a node is asked to do. Version 0.2.0 cannot decode these values, and responds with a RequestError."""
+    """A step of the renewal protocol. Version 0.2.0 cannot decode these values and responds with a RequestError."""
 
     SURVEY = "survey"
     """Report whether the node can take part in a renewal."""
@@ -87,7 +87,7 @@ class Keyring:
 
     @contextlib.asynccontextmanager
     async def admitting(self, address: str, node_uuid: str) -> AsyncIterator[None]:
-        """Keep renewals from passing over a node that the leader registers within the block.
+        """Prevent a renewal from skipping a node that the leader registers within the block.
 
         The new node receives the leader's secrets, and the leader rejects the remaining steps of the current renewal.
         Both nodes are then in the state of a member that has missed a step. Raises Unavailable.

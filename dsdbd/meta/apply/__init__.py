@@ -1,9 +1,9 @@
-"""The state machine of the metadata: it applies one command of the Raft log after the other.
+"""The metadata state machine, which applies the commands in the Raft log in order.
 
-``command.apply`` decodes an entry, calls the handler of its command and encodes the result. The handlers are in one
-module for each kind of object. All are pure: time, random choices and the knowledge of which nodes are down are
-arguments of the command, decided by its proposer, so that every node comes to the same state.
+``command.apply`` decodes an entry, calls the command's handler and encodes the result. There is one handler module per
+kind of object. All handlers are pure: the proposer puts the time, random choices and the list of down nodes into the
+command, so that every node computes the same state.
 
-A handler that behaves differently from an earlier release has to ask ``MetaState.feature_level``, because nodes of both
-releases apply the same entry during an upgrade. That is so for error texts, too: results are part of the state.
+A handler that behaves differently from an earlier release must check ``MetaState.feature_level``, because both releases
+apply the same entry during an upgrade. This includes error messages, because results are part of the state.
 """

@@ -1,4 +1,4 @@
-"""Handler of the command about backups."""
+"""The handler for the RecordBackup command."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def record_backup(state: MetaState, command: RecordBackup, _context: Context) -> Applied:
-    """Note a backup, unless another one has begun since the proposer looked."""
+    """Record a backup run, unless another backup has started since the proposer read the state."""
     if command.previous_ns != (0 if state.backup is None else state.backup.begun_ns):
         raise refusal("backup_begun")
     return replace(state, backup=command.run), None

@@ -1,8 +1,8 @@
 """The state machine: ``apply(state, index, envelope) -> (state, result)``, pure and total.
 
-Every node applies the same entries in the same order. So every entry, whatever its bytes, must give the same state and
-the same result on all of them, and must not stop the cluster: bytes that are no command, and a command that is refused,
-give an error result and change no object.
+Every node applies the same entries in the same order. Any entry, however malformed, must therefore produce the same
+state and result on all nodes and must not crash them. An undecodable or rejected command produces an error result and
+changes no object.
 """
 
 from __future__ import annotations
@@ -83,10 +83,10 @@ HANDLERS: dict[type, Handler] = {
 
 
 def apply(state: MetaState, index: int, envelope: bytes) -> tuple[MetaState, bytes]:
-    """The state after the Raft entry at ``index``, and the encoded Result for its proposer.
+    """Apply the Raft entry at ``index``, and return the new state and the encoded Result.
 
-    A request that was applied before gets its stored result, which has the index of the first time, and changes
-    nothing. The index of the state grows in every case.
+    A duplicate request changes nothing and returns the stored result, with its original index. The index of the state
+    always advances.
     """
     try:
         request = decode_envelope(envelope)
@@ -107,15 +107,15 @@ def _execute(state: MetaState, index: int, request: Envelope) -> tuple[MetaState
     except Refusal as refusal:
         return state, Result(index, Failure(refusal.code, refusal.message))
     except MemoryError:
-        raise  # the only failure that may be this node's alone: to continue would let the replicas diverge
-    except Exception as error:  # a defect that all nodes share must not stop them all at this entry
+        raise  # this failure may be local to this node, so continuing would let the replicas diverge
+    except Exception as error:  # a bug that all nodes share must not crash them all at this entry
         name = type(request.command).__name__
         return state, Result(index, Failure("internal", f"{name} failed inside dsdbd: {type(error).__name__}"))
     return changed, Result(index, value=value)
 
 
 def with_result(recent: RecentResults, request_id: str, result: bytes) -> RecentResults:
-    """The table with one more result; the oldest chunk is dropped when there are more than a hundred."""
+    """Return ``recent`` with a result added, dropping the oldest chunk if there are more than a hundred."""
     chunks = recent.chunks
     full = chunks and (
         len(chunks[-1]) >= _RESULTS_PER_CHUNK or recent.newest_bytes + len(result) > REQUEST_DEDUPE_CHUNK_BYTES

@@ -29,13 +29,13 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState
 
 MIN_DURATION_NS = HOUR_NS
-"""Shortest finite duration of a policy."""
+"""The shortest finite duration of a retention policy."""
 SAME_CHANGE_NS = 24 * HOUR_NS
-"""Two changes of a duration within this time count as one that is being corrected."""
+"""Two duration changes within this interval are treated as one change and its correction."""
 
 
 def create_database(state: MetaState, command: CreateDatabase, _context: Context) -> Applied:
-    """Create a database with its first policy, or check that it exists as described."""
+    """Create a database with its first retention policy, or check that it exists as described."""
     check_name(command.name)
     existing = state.databases.get(command.name)
     if command.policy is None:
@@ -73,7 +73,7 @@ def drop_database(state: MetaState, command: DropDatabase, context: Context) -> 
 
 
 def create_retention_policy(state: MetaState, command: CreateRetentionPolicy, _context: Context) -> Applied:
-    """Add a policy to a database."""
+    """Add a retention policy to a database."""
     check_name(command.name)
     if command.replica_n < 1:
         raise refusal("replication_too_low")
@@ -97,7 +97,7 @@ def create_retention_policy(state: MetaState, command: CreateRetentionPolicy, _c
 
 
 def update_retention_policy(state: MetaState, command: UpdateRetentionPolicy, context: Context) -> Applied:
-    """Change a policy; a shard duration that is not named stays, also where the duration changes."""
+    """Alter a retention policy. The shard group duration changes only if the command specifies it."""
     database, policy = need_policy(state, command.database, command.name)
     duration_ns = policy.duration_ns if command.duration_ns is None else command.duration_ns
     asked_ns = command.shard_group_duration_ns
@@ -126,7 +126,7 @@ def update_retention_policy(state: MetaState, command: UpdateRetentionPolicy, co
 
 
 def raise_replication(state: MetaState, command: RaiseReplication, _context: Context) -> Applied:
-    """Raise automatic numbers of copies to the number of data nodes, up to the cap."""
+    """Raise automatic replication factors to the number of data nodes, up to the cap."""
     for database in state.databases.values():
         changed = database
         for policy in database.policies.values():
@@ -139,13 +139,13 @@ def raise_replication(state: MetaState, command: RaiseReplication, _context: Con
 
 
 def set_default_retention_policy(state: MetaState, command: SetDefaultRetentionPolicy, _context: Context) -> Applied:
-    """Make a policy the default of its database."""
+    """Make a retention policy the default for its database."""
     database, policy = need_policy(state, command.database, command.name)
     return with_database(state, replace(database, default_rp=policy.name)), None
 
 
 def drop_retention_policy(state: MetaState, command: DropRetentionPolicy, context: Context) -> Applied:
-    """Drop a policy. A default policy stays so by name: one that is created again under this name is the default."""
+    """Drop a retention policy. If it was the default, a new policy with the same name becomes the default."""
     database = state.databases.get(command.database)
     policy = None if database is None else resolve_policy(database, command.name)
     if database is None or policy is None:
@@ -159,12 +159,12 @@ def drop_retention_policy(state: MetaState, command: DropRetentionPolicy, contex
 
 
 def _shortened(state: MetaState, policy: RetentionPolicy, duration_ns: int, now_ns: int) -> ShortenedDuration | None:
-    """The former duration of a policy that is shortened, for UNDROP of expired shards; None at feature level 0."""
+    """Return the previous duration of a shortened retention policy, for UNDROP; None at feature level 0."""
     before_ns, known = policy.duration_ns, policy.shortened
     if state.feature_level < 1 or duration_ns == before_ns:
         return known
     if known is not None and abs(now_ns - known.at_ns) < SAME_CHANGE_NS:
-        # Of several corrections in a row UNDROP restores the duration before the first.
+        # After several consecutive corrections, UNDROP restores the duration from before the first one.
         before_ns = 0 if 0 in (before_ns, known.from_ns) else max(before_ns, known.from_ns)
     if duration_ns == 0 or 0 < before_ns <= duration_ns:
         return None
@@ -201,7 +201,7 @@ def _policy_of_spec(spec: PolicySpec, automatic_copies: int) -> RetentionPolicy:
 
 
 def _matches(spec: PolicySpec, wanted: RetentionPolicy, database: Database) -> bool:
-    """Whether the default policy is as described; terms that the description omits are not compared."""
+    """Return True if the default retention policy matches ``spec``; omitted options are not compared."""
     existing = resolve_policy(database, wanted.name)
     if existing is None or existing.name != database.default_rp:
         return False
@@ -220,7 +220,7 @@ def _terms(policy: RetentionPolicy) -> tuple[int, int, int]:
 
 
 def _has_level(policy: RetentionPolicy, level: str | None) -> bool:
-    """Whether a policy has the level that a statement names, if it names one."""
+    """Return True if ``level`` is unspecified or equals the retention policy's consistency level."""
     return level is None or (level or None) == policy.consistency
 
 

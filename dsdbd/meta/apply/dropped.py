@@ -1,6 +1,6 @@
-"""Dropped objects that UNDROP can restore: the list of them in the metadata, and FreeDropped.
+"""Maintains the list of dropped objects that UNDROP can restore, and handles FreeDropped.
 
-Nodes store the files of every shard in the list, so DROP and UNDROP change the metadata only.
+Nodes retain the files of every shard in the list, so DROP and UNDROP change only the metadata.
 """
 
 from __future__ import annotations
@@ -23,25 +23,25 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState, Privilege, RetentionPolicy, Shard, ShardGroup
 
 SAME_EVENT_NS = 3600 * 10**9
-"""Shard groups of one policy that are dropped within this time are one entry of the list."""
+"""Shard groups of one retention policy that are dropped within this interval share one list entry."""
 
 
 def is_retained(state: MetaState, keep_ns: int) -> bool:
-    """Whether a dropped object is put into the list: not at feature level 0, nor where its files go at once."""
+    """Return True if a dropped object is retained for UNDROP, which needs ``keep_ns`` and feature level 1."""
     return keep_ns > 0 and state.feature_level >= 1
 
 
 def retain_database(
     state: MetaState, context: Context, keep_ns: int, database: Database, privileges: Mapping[str, Privilege]
 ) -> MetaState:
-    """Put a database into the list, with the privileges on it by user."""
+    """Add a database to the dropped list, together with each user's privileges on it."""
     return _retain(state, context, keep_ns, DroppedKind.DATABASE, database, privileges=dict(privileges))
 
 
 def retain_policy(
     state: MetaState, context: Context, keep_ns: int, database: Database, policy: RetentionPolicy
 ) -> MetaState:
-    """Put a retention policy into the list."""
+    """Add a retention policy to the dropped list."""
     return _retain(state, context, keep_ns, DroppedKind.POLICY, _with_policy_only(database, policy))
 
 
@@ -54,7 +54,7 @@ def retain_shard(
     group: ShardGroup,
     position: int,
 ) -> MetaState:
-    """Put a shard into the list: ``group`` with this shard only, ``position`` as in ``DroppedObject``."""
+    """Add a shard to the dropped list; ``group`` contains only that shard, originally at ``position``."""
     content = _with_policy_only(database, with_groups_only(policy, (group,)))
     return _retain(state, context, keep_ns, DroppedKind.SHARD, content, position=position)
 
@@ -62,7 +62,7 @@ def retain_shard(
 def retain_group(
     state: MetaState, context: Context, keep_ns: int, database: Database, policy: RetentionPolicy, group: ShardGroup
 ) -> MetaState:
-    """Put a shard group into the list, into the entry of groups of its policy that were dropped shortly before."""
+    """Add a shard group to the dropped list, extending a recent entry for its retention policy if possible."""
     for entry in state.dropped:
         known = entry.content.policies.get(policy.name)
         if (
@@ -87,7 +87,7 @@ def retain_group(
 
 
 def without_owner(state: MetaState, node_id: int) -> MetaState:
-    """Remove a leaving data node from the owners of all dropped shards; a shard may be left without any."""
+    """Remove a departing data node from the owners of all dropped shards, which may leave a shard ownerless."""
 
     def without(shard: Shard, _: ShardGroup) -> Shard:
         return without_node(shard, node_id)
@@ -97,7 +97,7 @@ def without_owner(state: MetaState, node_id: int) -> MetaState:
 
 
 def without_privileges(state: MetaState, user: str) -> MetaState:
-    """Remove the privileges of a dropped user: a later user of the same name must not get them with a database."""
+    """Remove a dropped user's privileges from dropped databases, so a new user of that name cannot get them."""
     if not any(user in entry.privileges for entry in state.dropped):
         return state
     dropped = tuple(
@@ -108,23 +108,23 @@ def without_privileges(state: MetaState, user: str) -> MetaState:
 
 
 def only_copies(state: MetaState, node_id: int) -> list[int]:
-    """Ids of the dropped shards that no other data node owns."""
+    """Return the IDs of the dropped shards whose only owner is ``node_id``."""
     return [place.shard.id for place in dropped_shards(state) if place.shard.owners == (node_id,)]
 
 
 def free_dropped(state: MetaState, command: FreeDropped, _context: Context) -> Applied:
-    """Remove entries from the list; the nodes delete their files then."""
+    """Remove entries from the dropped list, after which the nodes delete the files."""
     left = tuple(entry for entry in state.dropped if entry.id not in command.ids)
     return (state if len(left) == len(state.dropped) else replace(state, dropped=left)), None
 
 
 def with_groups_only(policy: RetentionPolicy, groups: tuple[ShardGroup, ...]) -> RetentionPolicy:
-    """The terms of a policy with some of its shard groups, without its field types and subscriptions."""
+    """Return a copy of a retention policy with only ``groups``, and without field types or subscriptions."""
     return replace(policy, shard_groups=groups, schema=PersistentMap(), subscriptions=())
 
 
 def with_shards(content: Database, change: Callable[[Shard, ShardGroup], Shard]) -> Database:
-    """The content of an entry with changed shards, and without groups that were deleted before."""
+    """Return ``content`` with ``change`` applied to every shard and previously deleted groups removed."""
     policies = {}
     for name, policy in content.policies.items():
         groups = tuple(
@@ -136,7 +136,7 @@ def with_shards(content: Database, change: Callable[[Shard, ShardGroup], Shard])
 
 
 def overlaps(group: ShardGroup, others: Iterable[ShardGroup]) -> bool:
-    """Whether a shard group has a time in common with any of the others."""
+    """Return True if a shard group's time range overlaps any group in ``others``."""
     return any(group.start_ns < other.end_ns and other.start_ns < group.end_ns for other in others)
 
 
@@ -150,7 +150,7 @@ def _retain(
     privileges: dict[str, Privilege] | None = None,
     position: int = -1,
 ) -> MetaState:
-    """Add an entry; the oldest are removed where there are too many."""
+    """Add an entry to the dropped list, evicting the oldest entries if the list exceeds its limits."""
     until_ns = context.now_ns + keep_ns
     items = _item_count(content)
     content = _without_moves(content)

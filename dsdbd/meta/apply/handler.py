@@ -1,4 +1,4 @@
-"""Common parts of command handlers: their context, and lookups and checks that refuse a command."""
+"""Shared code for command handlers: the context, and lookups and checks that reject a command."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ if TYPE_CHECKING:
 
 
 class Context(msgspec.Struct, frozen=True):
-    """Raft index of the entry and time of its proposer."""
+    """The Raft index of the entry being applied, and the proposer's timestamp."""
 
     index: int
     now_ns: int
 
 
 def need_database(state: MetaState, name: str) -> Database:
-    """The database; raises Refusal where it does not exist."""
+    """Return the named database, or raise Refusal if it does not exist."""
     found = state.databases.get(name)
     if found is None:
         raise database_not_found(name)
@@ -36,7 +36,7 @@ def need_database(state: MetaState, name: str) -> Database:
 
 
 def need_policy(state: MetaState, database_name: str, name: str) -> tuple[Database, RetentionPolicy]:
-    """The database and its policy; raises Refusal where one does not exist."""
+    """Return the named database and retention policy, or raise Refusal if either does not exist."""
     database = need_database(state, database_name)
     found = resolve_policy(database, name)
     if found is None:
@@ -45,7 +45,7 @@ def need_policy(state: MetaState, database_name: str, name: str) -> tuple[Databa
 
 
 def change_shard(state: MetaState, shard_id: int, change: Callable[[Shard], Shard]) -> MetaState:
-    """The state with ``change`` applied to one shard, live or dropped; raises Refusal where it does not exist."""
+    """Return the state with ``change`` applied to a live or dropped shard; raise Refusal if it is missing."""
     found = False
 
     def changed(shard: Shard) -> Shard:
@@ -60,7 +60,7 @@ def change_shard(state: MetaState, shard_id: int, change: Callable[[Shard], Shar
 
 
 def check_name(name: str) -> None:
-    """Refuse a database or policy name that InfluxDB 1.x refuses; no accepted name can leave its directory."""
+    """Reject a database or retention policy name that InfluxDB 1.x rejects, which prevents path traversal."""
     if name in ("", ".", "..") or not name.isprintable() or "/" in name or "\\" in name:
         raise refusal("name_invalid")
     if len(name.encode()) > MAX_NAME_BYTES:

@@ -1,7 +1,7 @@
-"""Handlers that assign, complete and cancel copies of shards.
+"""Handlers that start, complete and cancel shard transfers.
 
-A move is a fact in the metadata and nothing else: the receiving node finds itself in ``Shard.incoming``, copies the
-shard and proposes CompleteMove. The fact survives a crash of any node, so the copy is completed after it.
+A transfer exists only as an entry in the metadata. The receiving node finds itself in ``Shard.incoming``, copies the
+shard and proposes CompleteMove. The entry survives a crash of any node, so the transfer is resumed afterwards.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 def begin_moves(state: MetaState, command: BeginMoves, context: Context) -> Applied:
-    """Assign every copy to its receiving node, or refuse the whole command."""
+    """Assign each shard transfer to its receiving node, or reject the whole command."""
     if len(command.moves) > MAX_MOVES_PER_COMMAND:
         raise too_many_moves(MAX_MOVES_PER_COMMAND)
     moves: dict[int, list[ShardMove]] = {}
@@ -66,7 +66,7 @@ def complete_move(state: MetaState, command: CompleteMove, _context: Context) ->
 
 
 def cancel_moves(state: MetaState, command: CancelMoves, _context: Context) -> Applied:
-    """Remove the moves that match. The owners do not change: an owner is replaced only when the copy is complete."""
+    """Cancel the matching transfers. The owners are unchanged, because only a completed transfer replaces one."""
 
     def matches(shard: Shard, copy: IncomingCopy) -> bool:
         wanted = (command.node_id, command.shard_id, command.replaces)
@@ -81,7 +81,7 @@ def cancel_moves(state: MetaState, command: CancelMoves, _context: Context) -> A
 
 
 def _obstacle(shard: Shard, move: ShardMove, draining: dict[int, bool]) -> str:
-    """Why a move cannot begin; empty when it can."""
+    """Return the reason why a transfer cannot start, or "" if it can."""
     if move.node_id not in draining:
         return "there is no such data node"
     if draining[move.node_id]:

@@ -1,4 +1,4 @@
-"""Handlers that register, change and remove nodes. Meta and data nodes get their ids from one counter."""
+"""Handlers that register, update and remove nodes. Meta and data nodes get their IDs from one counter."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 
 
 def init_cluster(state: MetaState, command: InitCluster, _context: Context) -> Applied:
-    """Set the cluster id; another one than the present is refused."""
+    """Set the cluster ID; reject the command if a different ID is already set."""
     if state.cluster_id and state.cluster_id != command.cluster_id:
         raise Refusal(
             "foreign_cluster",
@@ -52,22 +52,22 @@ def init_cluster(state: MetaState, command: InitCluster, _context: Context) -> A
 
 
 def raise_feature_level(state: MetaState, command: RaiseFeatureLevel, _context: Context) -> Applied:
-    """Apply the following commands by newer rules."""
+    """Raise the feature level, which selects the rules by which later commands are applied."""
     return replace(state, feature_level=max(state.feature_level, command.level)), None
 
 
 def create_meta_node(state: MetaState, command: CreateMetaNode, _context: Context) -> Applied:
-    """Register a meta node; a known uuid keeps its id."""
+    """Register a meta node; an already registered UUID keeps its ID."""
     return _create(state, Role.META, command)
 
 
 def create_data_node(state: MetaState, command: CreateDataNode, _context: Context) -> Applied:
-    """Register a data node; a known uuid keeps its id."""
+    """Register a data node; an already registered UUID keeps its ID."""
     return _create(state, Role.DATA, command)
 
 
 def create_query_node(state: MetaState, command: CreateQueryNode, _context: Context) -> Applied:
-    """Register a query node; a known uuid keeps its id."""
+    """Register a query node; an already registered UUID keeps its ID."""
     return _create(state, Role.QUERY, command)
 
 
@@ -93,7 +93,7 @@ def drop_meta_node(state: MetaState, command: DropMetaNode, context: Context) ->
 
 
 def drop_data_node(state: MetaState, command: DropDataNode, context: Context) -> Applied:
-    """Remove a data node from the cluster and from the owners of every shard, or a query node."""
+    """Remove a data node or query node from the cluster and from the owners of every shard."""
     if query := next((node for node in state.query_nodes if node.id == command.id), None):
         others = tuple(node for node in state.query_nodes if node is not query)
         state = _with_tombstone(replace(state, query_nodes=others), query, Role.QUERY, command.reason, context)
@@ -121,7 +121,7 @@ def drop_data_node(state: MetaState, command: DropDataNode, context: Context) ->
 
 
 def set_draining(state: MetaState, command: SetDraining, context: Context) -> Applied:
-    """Start or end the drain of a data node, and cancel the moves in the other direction."""
+    """Start or stop draining a data node, and cancel the shard transfers in the opposite direction."""
     if not any(node.id == command.node_id for node in state.data_nodes):
         raise refusal("node_not_found")
     if command.draining and all(node.draining or node.id == command.node_id for node in state.data_nodes):
@@ -142,7 +142,7 @@ def set_zone(state: MetaState, command: SetZone, _context: Context) -> Applied:
 
 
 def pause_node(state: MetaState, command: PauseNode, _context: Context) -> Applied:
-    """Begin, extend or end the pause of a node."""
+    """Start, extend or end the maintenance pause of a node."""
     return _with_all_roles(state, command.uuid, paused_until_ns=command.until_ns), None
 
 
@@ -155,7 +155,7 @@ def _with_all_roles(state: MetaState, uuid: str, **changes: str | int) -> MetaSt
 
 
 class _NodeRemoval:
-    """Removes one node from the owners of shards, policy by policy, and lists the shards that lost their last copy."""
+    """Removes a node from the owners of all shards, and collects the shards that lose their last replica."""
 
     def __init__(self, node_id: int, left: Sequence[int], preferred: Mapping[int, int], now_ns: int) -> None:
         self.orphans: list[tuple[int, int | None]] = []
@@ -190,7 +190,7 @@ class _NodeRemoval:
         return replace(group, shards=tuple(shards))
 
     def _with_heir(self, shard: Shard, owner_lists: list[tuple[int, ...]]) -> Shard:
-        """A shard without owners with a new one: a node that was receiving a copy, because it has a part, or any."""
+        """Assign an owner to an ownerless shard, preferring a node that has already received part of it."""
         preferred = self._preferred.get(shard.id) or next((copy.node for copy in shard.incoming), None)
         chosen = shard_owners.heir(owner_lists, self._left, preferred)
         self.orphans.append((shard.id, chosen))
@@ -210,7 +210,7 @@ def _create(state: MetaState, role: Role, command: AnyCreate) -> Applied:
     state = replace(state, max_node_id=number)
     addresses = command.uuid, command.http_addr, command.tcp_addr
     if role is not Role.QUERY:
-        # With another role it is no query node any more.
+        # A node that takes another role is no longer a query node.
         left = tuple(node for node in state.query_nodes if node.uuid != command.uuid)
         state = replace(state, query_nodes=left) if len(left) < len(state.query_nodes) else state
     name, kind = _LISTS[role]
@@ -232,7 +232,7 @@ def _change_addresses(state: MetaState, role: Role, command: AnyCreate | AnyUpda
 
 
 def _with_changes(state: MetaState, role: Role, uuid: str, changes: Mapping[str, str | int]) -> MetaState:
-    """The state with other values in the registration of a node in one role, if it has that."""
+    """Return the state with ``changes`` applied to a node's registration in ``role``, if it has one."""
     nodes = _nodes(state, role)
     if not any(node.uuid == uuid for node in nodes):
         return state
@@ -256,7 +256,7 @@ def _refuse_removed(state: MetaState, role: Role, uuid: str) -> None:
         returns = state.feature_level >= 2 and stone.reason == ROLE_SWITCHED_OFF
         if stone.uuid == uuid and stone.role is role and not returns:
             when = datetime.fromtimestamp(stone.removed_at_ns // 10**9, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-            # Both roles share an identity: while the node is a member in the other role, its directory must stay.
+            # Both roles share one identity, so the directory must be kept while the node has the other role.
             other = Role.DATA if role is Role.META else Role.META
             held = [f"run {other.drop_statement(node.id)}, " for node in _nodes(state, other) if node.uuid == uuid]
             # Results are replicated: at the feature level of the first release they must have its exact text.
@@ -271,7 +271,7 @@ def _refuse_removed(state: MetaState, role: Role, uuid: str) -> None:
 
 
 def _refuse_taken_address(state: MetaState, command: AnyCreate | AnyUpdate) -> None:
-    """Refuse an address of another identity: the node has lost its disk, or the configuration has a mistake."""
+    """Reject an address that is registered to another UUID, which indicates a lost disk or a misconfiguration."""
     wanted = (command.http_addr, command.tcp_addr)
     taken: list[str] = []
     remedies: list[str] = []

@@ -30,7 +30,7 @@ SUBSCRIPTION_SCHEMES = ("http", "https", "udp")
 
 
 def create_fields(state: MetaState, command: CreateFields, _context: Context) -> Applied:
-    """Fix the types of new fields, and return the types of all requested fields."""
+    """Record the types of new fields, and return the types of all requested fields."""
     database, policy = need_policy(state, command.database, command.policy)
     changes: dict[str, FieldTypes] = {}
     held: dict[str, FieldTypes] = {}
@@ -54,7 +54,7 @@ def create_fields(state: MetaState, command: CreateFields, _context: Context) ->
 
 
 def drop_measurement_schema(state: MetaState, command: DropMeasurementSchema, _context: Context) -> Applied:
-    """Remove the field types of a measurement, so that new points can fix others."""
+    """Remove a measurement's field types, so that new points can define different types."""
     database = need_database(state, command.database)
     changed = database
     for policy in database.policies.values():
@@ -67,7 +67,7 @@ def drop_measurement_schema(state: MetaState, command: DropMeasurementSchema, _c
 
 
 def create_continuous_query(state: MetaState, command: CreateContinuousQuery, _context: Context) -> Applied:
-    """Store a continuous query; the same name with another text is refused."""
+    """Store a continuous query; reject it if a different query with the same name exists."""
     database = need_database(state, command.database)
     existing = database.continuous_queries.get(command.name)
     if existing is not None:
@@ -88,7 +88,7 @@ def drop_continuous_query(state: MetaState, command: DropContinuousQuery, _conte
 
 
 def record_continuous_query_runs(state: MetaState, command: RecordContinuousQueryRuns, _context: Context) -> Applied:
-    """Store the progress of continuous queries; the newest run counts, also after a clock was set back."""
+    """Store the progress of continuous queries; the last report wins, even if a clock was set back."""
     for run in command.runs:
         database = state.databases.get(run.database)
         query = None if database is None else database.continuous_queries.get(run.name)
@@ -100,7 +100,7 @@ def record_continuous_query_runs(state: MetaState, command: RecordContinuousQuer
 
 
 def create_subscription(state: MetaState, command: CreateSubscription, _context: Context) -> Applied:
-    """Add a subscription to a policy."""
+    """Add a subscription to a retention policy."""
     for url in command.destinations:
         if not _is_destination(url):
             raise subscription_url_invalid(url)
@@ -113,7 +113,7 @@ def create_subscription(state: MetaState, command: CreateSubscription, _context:
 
 
 def drop_subscription(state: MetaState, command: DropSubscription, _context: Context) -> Applied:
-    """Remove a subscription from a policy."""
+    """Remove a subscription from a retention policy."""
     database, policy = need_policy(state, command.database, command.policy)
     left = tuple(subscription for subscription in policy.subscriptions if subscription.name != command.name)
     if len(left) == len(policy.subscriptions):
@@ -125,5 +125,5 @@ def _is_destination(url: str) -> bool:
     try:
         parts = urlsplit(url)
         return parts.scheme in SUBSCRIPTION_SCHEMES and bool(parts.hostname) and bool(parts.port)
-    except ValueError:  # a port that is no number, brackets that do not close
+    except ValueError:  # a non-numeric port or an unclosed bracket
         return False

@@ -37,7 +37,7 @@ _start = attrgetter("start_ns")
 
 
 def create_shard_groups(state: MetaState, command: CreateShardGroups, _context: Context) -> Applied:
-    """Cover each time with a live group."""
+    """Create the missing shard groups, so that every requested timestamp is covered."""
     database, policy = need_policy(state, command.database, command.policy)
     if any(not MIN_TIME_NS <= time_ns <= MAX_TIME_NS for time_ns in command.times_ns):
         raise refusal("time_out_of_range")
@@ -69,7 +69,7 @@ def _new_group(
     time_ns: int,
     avoid: Collection[int],
 ) -> ShardGroup:
-    """A group for ``time_ns``, cut at its neighbours: they may be of a time when the policy had another duration."""
+    """Return a new shard group for ``time_ns``, truncated so that it does not overlap its neighbours."""
     start_ns, end_ns = shard_group_bounds(time_ns, policy.shard_group_duration_ns)
     after = bisect_right(groups, time_ns, key=_start)
     if after > 0:
@@ -92,7 +92,7 @@ def _new_group(
 
 
 def delete_shard_group(state: MetaState, command: DeleteShardGroup, context: Context) -> Applied:
-    """Move a group from the live ones to the deleted ones."""
+    """Mark a shard group as deleted."""
     database, policy = need_policy(state, command.database, command.policy)
     group = next((group for group in policy.shard_groups if group.id == command.id), None)
     if group is None:
@@ -105,7 +105,7 @@ def delete_shard_group(state: MetaState, command: DeleteShardGroup, context: Con
 
 
 def prune_shard_groups(state: MetaState, command: PruneShardGroups, _context: Context) -> Applied:
-    """Remove groups from the metadata that were deleted before a time."""
+    """Remove the shard groups that were deleted before the given time from the metadata."""
     for database in state.databases.values():
         changed = database
         for policy in database.policies.values():
@@ -122,7 +122,7 @@ def prune_shard_groups(state: MetaState, command: PruneShardGroups, _context: Co
 
 
 def drop_shard(state: MetaState, command: DropShard, context: Context) -> Applied:
-    """Drop a shard. In a group of several a new, empty shard takes its position, because that decides on its series."""
+    """Drop a shard. In a multi-shard group an empty shard replaces it, because positions route series."""
     found = next((place for place in lookups.all_shards(state) if place.shard.id == command.id), None)
     if found is None:
         return state, None
@@ -141,7 +141,7 @@ def drop_shard(state: MetaState, command: DropShard, context: Context) -> Applie
 
 
 def add_shard_owner(state: MetaState, command: AddShardOwner, _context: Context) -> Applied:
-    """Add a node to the end of a shard's owners."""
+    """Append a node to a shard's list of owners."""
 
     def add(shard: Shard) -> Shard:
         if not any(node.id == command.node_id for node in state.data_nodes):
@@ -156,7 +156,7 @@ def add_shard_owner(state: MetaState, command: AddShardOwner, _context: Context)
 
 
 def remove_shard_owner(state: MetaState, command: RemoveShardOwner, _context: Context) -> Applied:
-    """Remove a node from a shard's owners; the last owner is refused."""
+    """Remove a node from a shard's owners; reject the command if it is the last owner."""
 
     def remove(shard: Shard) -> Shard:
         if command.node_id not in shard.owners:
@@ -183,7 +183,7 @@ def _without_group(policy: RetentionPolicy, group: ShardGroup, now_ns: int) -> R
 
 
 def _owners_after_moves(shard: Shard) -> tuple[int, ...]:
-    """The owners as if all moves were complete: an empty shard needs no copying."""
+    """Return a shard's owners as they would be after all pending transfers have completed."""
     for copy in shard.incoming:
         shard = with_copy_complete(shard, copy.node)
     return shard.owners

@@ -1,8 +1,8 @@
-"""The handler of UNDROP: it restores a dropped database, retention policy, shard or shard groups.
+"""The UNDROP handler, which restores a dropped database, retention policy, shard or shard groups.
 
-A restored shard stays stored under the names that it had (``RetentionPolicy.stored_as``), also where the restored
-object gets another name. Points that were written under the old name since the drop are not lost: their shards get a
-policy or database of their own, named by the command.
+A restored shard remains stored under its original names (``RetentionPolicy.stored_as``), even if the restored object is
+renamed. Points written under the old name since the drop are preserved: their shards move to a separate retention
+policy or database that the command names.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ Groups = tuple[ShardGroup, ...]
 
 
 def undrop(state: MetaState, command: Undrop, _context: Context) -> Applied:
-    """Restore a dropped object in its former place, or under another name."""
+    """Restore a dropped object under its original name or a new name."""
     entry = next((dropped for dropped in state.dropped if dropped.id == command.id), None)
     if entry is None:
         raise Refusal("dropped_not_found", f"nothing that was dropped has the id {command.id}: see SHOW DROPPED")
@@ -54,7 +54,7 @@ def undrop(state: MetaState, command: Undrop, _context: Context) -> Applied:
 
 
 def _with_owners(content: Database, node_ids: Sequence[int]) -> tuple[Database, tuple[int, ...]]:
-    """The content with an owner for every shard, and the ids of those that had lost all owners and begin empty."""
+    """Assign an owner to every ownerless shard; return the content and the IDs of those now empty shards."""
     lost: list[int] = []
 
     def with_owner(shard: Shard, group: ShardGroup) -> Shard:
@@ -73,7 +73,7 @@ def _renamed_policy(database: str, policy: RetentionPolicy, name: str) -> Retent
 
 
 def _renamed_database(database: Database, name: str) -> Database:
-    """The database under another name, without its continuous queries, whose texts name the old one."""
+    """Return the renamed database without its continuous queries, which refer to the old name."""
     policies = {key: _renamed_policy(database.name, policy, key) for key, policy in database.policies.items()}
     return replace(database, name=name, policies=policies, continuous_queries={})
 
@@ -101,9 +101,9 @@ def _restore_database(
 
 
 def _merge_databases(old: Database, live: Database) -> tuple[Database, Database]:
-    """The old database with the settings and policies that only the live one has, and the rest of the live one.
+    """Merge a live database into a restored one; return the merged database and the leftover part.
 
-    The rest are the policies of the live one that the old one has, too, if points were written to them since.
+    The leftover part holds the live retention policies that also exist in the restored database and have new points.
     """
     policies = dict(old.policies)
     for name, policy in live.policies.items():
@@ -142,7 +142,7 @@ def _restore_policy(
 def _restore_groups(
     state: MetaState, database: Database, policy: RetentionPolicy, position: int, command: Undrop
 ) -> tuple[MetaState, Undropped]:
-    """Restore shard groups, or one shard, in their policy; with a name, in a policy of their own that never expires."""
+    """Restore shard groups or a shard to their retention policy, or to a new infinite one if a name is given."""
     live = database.policies.get(policy.name)
     free_id = state.max_shard_group_id + 1
     first = policy.shard_groups[0]
@@ -150,7 +150,7 @@ def _restore_groups(
     if position >= 0:
         state = replace(state, max_shard_group_id=free_id)
         if group is None or command.name:
-            # The group of the shard is live, or UNDROP may restore it as well: its id is not free.
+            # The shard's group is live or can be restored separately, so its ID cannot be reused.
             policy = replace(policy, shard_groups=(replace(first, id=free_id),))
     if command.name:
         schema = policy.schema if live is None else live.schema
@@ -181,7 +181,7 @@ def _restore_groups(
 
 
 def _free_policy_name(database: Database, command: Undrop, name: str) -> str:
-    """The name for the policy of points that were written since the drop; refuses where the command has no free one."""
+    """Return the retention policy name for points written since the drop; raise Refusal if it is not free."""
     if not command.beside or command.beside in database.policies:
         raise name_taken("retention policy", name)
     check_name(command.beside)
@@ -191,7 +191,7 @@ def _free_policy_name(database: Database, command: Undrop, name: str) -> str:
 def _with_shard_restored(
     live: Groups, group: ShardGroup, shard: Shard, position: int, free_id: int
 ) -> tuple[Groups, Groups]:
-    """The groups of a policy with a shard in its position, and a group of the shard that had taken it."""
+    """Return the shard groups with ``shard`` restored, and a new group for the shard that it displaces."""
     shards = list(group.shards)
     newer = replace(group, id=free_id, shards=(shards[position],))
     shards[position] = shard
@@ -200,7 +200,7 @@ def _with_shard_restored(
 
 
 def _with_groups_restored(live: Groups, restored: Groups) -> tuple[Groups, Groups]:
-    """The groups of a policy with the restored ones, and the groups that were created for the same times since."""
+    """Return the shard groups including ``restored``, and the newer overlapping groups that are displaced."""
     newer = tuple(group for group in live if overlaps(group, restored))
     kept = (group for group in live if group not in newer)
     return tuple(sorted((*kept, *restored), key=lambda group: group.start_ns)), newer

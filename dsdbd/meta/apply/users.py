@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 def create_user(state: MetaState, command: CreateUser, _context: Context) -> Applied:
-    """Add a user at the end of the list."""
+    """Create a user; repeating an identical command is not an error."""
     if not command.name:
         raise refusal("username_required")
     if command.first and state.feature_level >= 1 and has_admin(state):
@@ -41,12 +41,12 @@ def create_user(state: MetaState, command: CreateUser, _context: Context) -> App
 
 
 def update_user(state: MetaState, command: UpdateUser, _context: Context) -> Applied:
-    """Replace the password hash."""
+    """Replace a user's password hash."""
     return _with_user(state, replace(_need_user(state, command.name), hash=command.hash)), None
 
 
 def drop_user(state: MetaState, command: DropUser, _context: Context) -> Applied:
-    """Remove the user."""
+    """Remove a user and all of the user's privileges."""
     _need_user(state, command.name)
     changed = replace(state, users={name: user for name, user in state.users.items() if name != command.name})
     changed = without_privileges(changed, command.name)
@@ -61,7 +61,7 @@ def set_privilege(state: MetaState, command: SetPrivilege, _context: Context) ->
 
 
 def revoke_privilege(state: MetaState, command: RevokePrivilege, _context: Context) -> Applied:
-    """Take bits away; the database stays listed for the user, as NO PRIVILEGES when nothing is left."""
+    """Revoke a privilege; if none remains, the database is still listed for the user as NO PRIVILEGES."""
     user = _need_user(state, command.user)
     need_database(state, command.database)
     held = user.privileges.get(command.database, Privilege.NONE)
@@ -80,9 +80,9 @@ def declare_authentication(state: MetaState, command: DeclareAuthentication, _co
 
 
 def _keep_administrator(before: MetaState, changed: MetaState) -> MetaState:
-    """The changed state; refuses to remove the last administrator while clients must log in.
+    """Return ``changed``, or raise Refusal if it removes the last administrator with authentication enabled.
 
-    Without an administrator anybody could create one.
+    Without an administrator, any unauthenticated client could create one.
     """
     if before.feature_level >= 1 and authentication.is_enabled(before) and has_admin(before) and not has_admin(changed):
         raise refusal("last_administrator")

@@ -1,4 +1,4 @@
-"""How many bytes and copies of shards each data node has, and will have once all moves are complete. Pure."""
+"""Computes the bytes and replicas on each data node once all pending shard transfers complete. Pure."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ if TYPE_CHECKING:
 
 BYTES, COPIES = 0, 1
 MEASURES = (BYTES, COPIES)
-"""The measures of load, in the order in which pairs of them are stored."""
+"""The two load measures, bytes and replica count, in the order used to index load pairs."""
 
 
 class PlannedShard:
-    """One shard: which nodes have or will have a copy, and how much data a move copies.
+    """A shard during planning: its current and future owners, and its size.
 
-    Of a dropped shard only the last copy is moved, when its node leaves the cluster.
+    For a dropped shard, only the last replica is moved, and only when its node leaves the cluster.
     """
 
     def __init__(self, place: lookups.ShardPlace, size_bytes: int, *, dropped: bool = False) -> None:
@@ -37,28 +37,28 @@ class PlannedShard:
         self.size_bytes = size_bytes
         self.owners = shard.owners
         self.staying = [owner for owner in shard.owners if owner not in replaced]
-        """Owners that are not being replaced: a plan may move their copies."""
+        """The owners that are not being replaced, whose replicas a plan may move."""
         self.arriving = [copy.node for copy in shard.incoming]
-        """Nodes that are receiving a copy."""
+        """The nodes that are receiving a replica."""
         self.occupied = {*lookups.write_targets(shard)}
-        """Nodes that cannot receive another copy, because they have or are receiving one."""
+        """The nodes that already have or are receiving a replica, and so cannot receive another."""
 
     @property
     def amounts(self) -> tuple[int, int]:
-        """What one copy adds to the bytes and to the number of copies of a node."""
+        """The load that one replica adds to a node, as bytes and replica count."""
         return (0, 0) if self.dropped else (self.size_bytes, 1)
 
     @property
     def copies(self) -> int:
-        """Number of copies once all known moves are complete."""
+        """The number of replicas once all known transfers are complete."""
         return len(self.staying) + len(self.arriving)
 
 
 class ClusterLoad:
-    """The load of every data node once all known moves are complete; a planner adds its own moves one by one.
+    """The load on every data node once all known transfers complete; a planner adds moves to it one by one.
 
-    ``sizes``: bytes of one copy by shard. ``down``: data nodes that do not answer. ``closed``: data nodes that answer,
-    but take no copies: their disk is full, or they are paused.
+    ``sizes`` maps each shard ID to the bytes of one replica. ``down`` holds the unreachable data nodes. ``closed``
+    holds the reachable data nodes that accept no replicas because they are paused or their disk is full.
     """
 
     def __init__(
@@ -70,7 +70,7 @@ class ClusterLoad:
         self.serving = sorted(self.nodes - self.draining - self.down)
         """Nodes that share the load."""
         self.receivers = [node_id for node_id in self.serving if node_id not in closed]
-        """Nodes that may receive copies."""
+        """The nodes that may receive replicas."""
         self.shards = {
             place.shard.id: PlannedShard(place, sizes.get(place.shard.id, 0)) for place in lookups.all_shards(state)
         }
@@ -78,13 +78,13 @@ class ClusterLoad:
             self.shards[place.shard.id] = PlannedShard(place, sizes.get(place.shard.id, 0), dropped=True)
         self._relative: dict[int, float] = {}
         self.load = (dict.fromkeys(self.nodes, 0), dict.fromkeys(self.nodes, 0))
-        """Bytes, and number of copies, by node."""
+        """The bytes per node and the replica count per node."""
         self.copies_on: dict[int, dict[int, PlannedShard]] = {node_id: {} for node_id in self.nodes}
-        """The shards whose copies on a node may be moved, by node and shard id."""
+        """The movable replicas, keyed by node ID and shard ID."""
         self.in_group: Counter[tuple[int, int]] = Counter()
-        """Number of copies by node and shard group."""
+        """The replica count for each pair of node and shard group."""
         self.arriving: Counter[int] = Counter()
-        """Number of copies that each node is receiving."""
+        """The number of replicas that each node is receiving."""
         for shard in self.shards.values():
             self.arriving.update(shard.arriving)
             for node_id in shard.staying:
@@ -95,10 +95,10 @@ class ClusterLoad:
         self.mean = tuple(max(1e-9, sum(load[node_id] for node_id in self.serving) / serving) for load in self.load)
         self._zones = zones.zones_of(state.data_nodes) if zones.are_set(state.data_nodes) else None
         self.target = self._targets()
-        """Wanted bytes, and wanted number of copies, of each serving node: equal for all where the zones allow it."""
+        """The target bytes and replica count of each serving node, which are equal for all nodes if zones allow."""
         self.moves: list[ShardMove] = []
         self.removals: list[tuple[int, int]] = []
-        """Shard and owner of each copy that is removed without a replacement."""
+        """The shard ID and owner of each replica that is removed without a replacement."""
 
     def _targets(self) -> tuple[dict[int, float], dict[int, float]]:
         if self._zones is None:
@@ -117,13 +117,13 @@ class ClusterLoad:
         found: tuple[dict[int, float], dict[int, float]] = ({}, {})
         for measure in MEASURES:
             wanted = {node_id: weights[self._zones[node_id]][measure] for node_id in self.serving}
-            # Nodes that are down or draining hold some of the copies.
+            # Scale the targets, because nodes that are down or draining hold some of the replicas.
             scale = self.mean[measure] * len(wanted) / (sum(wanted.values()) or 1.0)
             found[measure].update((node_id, max(1e-9, load * scale)) for node_id, load in wanted.items())
         return found
 
     def crowding(self, shard: PlannedShard, node_id: int, leaving: int = 0) -> int:
-        """How many copies of a shard are in the zone of a node, without its own and that of the node ``leaving``."""
+        """Return the number of a shard's replicas in a node's zone, excluding that node and ``leaving``."""
         if self._zones is None:
             return 0
         zone = self._zones[node_id]
@@ -137,7 +137,7 @@ class ClusterLoad:
         self.in_group[node_id, shard.group_id] += sign
 
     def relative_load(self, node_id: int) -> float:
-        """Bytes and number of copies of a node, each as a fraction of what it should have, added up."""
+        """Return the sum of a node's bytes and replica count, each as a fraction of its target."""
         found = self._relative.get(node_id)
         if found is None:
             parts = zip(self.load, self.target, strict=True)
@@ -145,19 +145,19 @@ class ClusterLoad:
         return found
 
     def excess(self, measure: int, node_id: int) -> float:
-        """By how much the load of a serving node is above what it should be."""
+        """Return the amount by which a serving node's load exceeds its target."""
         return self.load[measure][node_id] - self.target[measure][node_id]
 
     def all_owners_down(self, shard: PlannedShard) -> bool:
-        """Whether no owner could send a copy now."""
+        """Return True if every owner of the shard is down, so that it cannot be copied."""
         return self.down.issuperset(shard.owners)
 
     def can_spare(self, shard: PlannedShard, owner: int) -> bool:
-        """Whether another owner that stays is up."""
+        """Return True if the shard has another live owner that is not being replaced."""
         return any(other != owner and other not in self.down for other in shard.staying)
 
     def move(self, shard: PlannedShard, receiver: int, replaces: int = 0) -> None:
-        """Add a move to the plan; ``replaces`` is the owner that loses its copy, 0 where a copy is added."""
+        """Add a move to the plan; ``replaces`` is the owner that loses its replica, or 0 to add a replica."""
         if replaces:
             self._take_copy(shard, replaces)
         shard.occupied.add(receiver)
@@ -167,7 +167,7 @@ class ClusterLoad:
         self.moves.append(ShardMove(shard.id, receiver, replaces))
 
     def remove(self, shard: PlannedShard, owner: int) -> None:
-        """Add to the plan that an owner removes its copy."""
+        """Add the removal of an owner's replica to the plan."""
         self._take_copy(shard, owner)
         self.removals.append((shard.id, owner))
 
@@ -185,11 +185,12 @@ class ClusterLoad:
         preferred: Collection[int] = (),
         in_rounds: bool = False,
     ) -> int | None:
-        """The node for a copy: in the zone with fewest others, then with the least load, then fewest of the group.
+        """Return the best node to receive a replica of the shard, or None if no node can.
 
-        ``leaving``: the owner whose copy it replaces. ``preferred``: nodes that get it unless another zone has fewer.
-        ``in_rounds``: a node gets further copies only when all others are receiving as many, so that an empty node does
-        not receive all of them, one after the other.
+        Nodes are ranked by fewest replicas in their zone, then lowest load, then fewest shards of the group.
+        ``leaving`` is the owner being replaced. ``preferred`` nodes win unless another zone has fewer replicas.
+        ``in_rounds`` spreads incoming transfers evenly, so that an empty node does not receive all of them
+        sequentially.
         """
         able = [node_id for node_id in among if node_id not in shard.occupied]
         if self._zones is not None and able:
@@ -211,5 +212,5 @@ class ClusterLoad:
 
 
 def largest_first(shards: Iterable[PlannedShard]) -> list[PlannedShard]:
-    """The shards by size, then by id."""
+    """Return the shards sorted by descending size, then by ID."""
     return sorted(shards, key=lambda shard: (-shard.size_bytes, shard.id))

@@ -1,11 +1,11 @@
-"""Which copies of shards move to which data node when a node is added, drained or replaced, or to even the load. Pure.
+"""Plans the shard transfers needed to add, drain or replace a node, or to rebalance the cluster. Pure.
 
-A plan works on the load that nodes will have once all moves under way are complete. It never puts two copies of a shard
-on one node and never moves one to a node that is down or draining.
+A plan starts from the load that nodes will have once all pending transfers complete. It never puts two replicas of a
+shard on one node, and never moves a replica to a node that is down or draining.
 
-Two measures are balanced, bytes and number of shards. Every move lowers the sum, over nodes and measures, of the square
-of load / mean load. So a move that evens the bytes may cost a little evenness of numbers, but never more than it gains,
-and the greedy search ends.
+Two measures are balanced: bytes and shard count. Every move lowers the sum, over all nodes and measures, of (load /
+mean load) squared. A move may therefore worsen one measure, but only by less than it improves the other, and the greedy
+search terminates.
 """
 
 from __future__ import annotations
@@ -26,34 +26,37 @@ if TYPE_CHECKING:
     from dsdbd.meta.state.lookups import ShardPlace
 
 TOLERANCE = 0.05
-"""Nodes within a twentieth of the mean load count as balanced: moving more would cost more than it gains."""
+"""Nodes within 5% of their target load count as balanced, because further moves are not worth their cost."""
 _MIN_GAIN = 1e-9
-"""A move must gain at least this, so that rounding does not move a copy back and forth."""
+"""The minimum gain of a move, which stops rounding errors from moving a replica back and forth."""
 
 
 class MovePlan(NamedTuple):
-    """Moves and removals to carry out; empty where something is refused, except for plans that say so."""
+    """The shard transfers and removals to carry out.
+
+    A rejected plan has none, unless the planner documents otherwise.
+    """
 
     moves: tuple[ShardMove, ...] = ()
-    """Copies to assign with BeginMoves, largest first for each receiver."""
+    """The transfers to start with BeginMoves, largest first for each receiver."""
     sizes: tuple[int, ...] = ()
-    """Bytes that each of the moves copies, as far as known."""
+    """The estimated size of each transfer in bytes."""
     removals: tuple[tuple[int, int], ...] = ()
-    """Shard and owner for RemoveShardOwner: surplus copies, which are removed without a replacement."""
+    """The shard ID and owner of each surplus replica, to be removed with RemoveShardOwner."""
     refusals: tuple[str, ...] = ()
-    """Sentences for the user: the reason, the shards, and what to do."""
+    """Messages for the user that explain which shards could not be planned, why, and what to do."""
 
     @property
     def size_bytes(self) -> int:
-        """Bytes that all moves copy."""
+        """The total size of all transfers in bytes."""
         return sum(self.sizes)
 
     def first(self, count: int) -> MovePlan:
-        """The plan with at most ``count`` of its moves; a later plan finds the others again."""
+        """Return the plan limited to its first ``count`` moves; a later plan picks up the rest."""
         return self._replace(moves=self.moves[:count], sizes=self.sizes[:count])
 
     def commands(self) -> Iterator[BeginMoves]:
-        """The moves as commands of bounded size."""
+        """Yield the moves as BeginMoves commands of bounded size."""
         for start in range(0, len(self.moves), MAX_MOVES_PER_COMMAND):
             yield BeginMoves(self.moves[start : start + MAX_MOVES_PER_COMMAND])
 
@@ -83,10 +86,10 @@ def safe_removals(
 def plan_add(
     state: MetaState, sizes: Mapping[int, int], down: Collection[int], node_id: int, *, closed: Collection[int] = ()
 ) -> MovePlan:
-    """Move copies from the nodes with most load to a new node, until it has its share.
+    """Plan moving replicas from the most loaded nodes to a new node until it has its share.
 
-    ``sizes``: bytes of one copy by shard; ``down``: data nodes that do not answer; ``closed``: as in ClusterLoad. The
-    same for all plans.
+    In all planners, ``sizes`` maps shard IDs to replica sizes in bytes, ``down`` holds the unreachable data nodes, and
+    ``closed`` holds the nodes that are paused or full.
     """
     cluster = ClusterLoad(state, sizes, down, closed)
     if refusal := _cannot_receive(cluster, node_id):
@@ -104,7 +107,7 @@ def plan_add(
 def plan_drain(
     state: MetaState, sizes: Mapping[int, int], down: Collection[int], node_id: int, *, closed: Collection[int] = ()
 ) -> MovePlan:
-    """Move every copy of a node to others, so that it can be removed; whether it is marked as draining or not."""
+    """Plan moving all replicas off a node so that it can be removed, even if it is not marked as draining."""
     cluster = ClusterLoad(state, sizes, down, closed)
     if node_id not in cluster.nodes:
         return MovePlan(refusals=(_unknown(node_id),))
@@ -121,7 +124,10 @@ def plan_replace(
     *,
     closed: Collection[int] = (),
 ) -> MovePlan:
-    """Move every copy of a node, which may be down, to another; copies that node already has go to any other."""
+    """Plan moving all replicas from ``old``, which may be down, to ``new``.
+
+    Shards that ``new`` already has go to other nodes.
+    """
     cluster = ClusterLoad(state, sizes, down, closed)
     if old not in cluster.nodes:
         return MovePlan(refusals=(_unknown(old),))
@@ -135,7 +141,7 @@ def plan_replace(
 def plan_rebalance(
     state: MetaState, sizes: Mapping[int, int], down: Collection[int], *, closed: Collection[int] = ()
 ) -> MovePlan:
-    """Spread copies over the zones, then even the load of the nodes that may receive some; not below a twentieth."""
+    """Plan spreading replicas across zones and then balancing the load to within ``TOLERANCE``."""
     cluster = ClusterLoad(state, sizes, down, closed)
     _spread(cluster, cluster.receivers)
     while any(_even(cluster, measure) for measure in MEASURES):
@@ -146,7 +152,7 @@ def plan_rebalance(
 def plan_spread(
     state: MetaState, sizes: Mapping[int, int], down: Collection[int], *, closed: Collection[int] = ()
 ) -> MovePlan:
-    """Move copies that share a zone although they need not."""
+    """Plan moving replicas that share a zone unnecessarily to other zones."""
     cluster = ClusterLoad(state, sizes, down, closed)
     _spread(cluster, cluster.receivers)
     return _plan(cluster)
@@ -160,12 +166,12 @@ def plan_restore(
     *,
     closed: Collection[int] = (),
 ) -> MovePlan:
-    """Give every shard the number of copies that its policy asks for, on nodes that stay in the cluster.
+    """Plan restoring every shard to its replication factor, on nodes that remain in the cluster.
 
-    Owners in ``gone`` (down for so long that they are not expected back) and draining ones are replaced; where there
-    are more owners than the policy asks for, draining ones lose their copies. Where too few nodes can receive copies,
-    as many as possible are planned. The refusals name shards that are skipped because no owner could send a copy; the
-    others are planned.
+    Draining owners and owners in ``gone`` (down so long that they are not expected back) are replaced. If a shard has
+    surplus replicas, draining owners lose theirs. If too few nodes can receive replicas, as many as possible are
+    planned. ``refusals`` lists the shards that are skipped because all their owners are down; all other shards are
+    planned.
     """
     cluster = ClusterLoad(state, sizes, {*down, *gone}, closed)
     leaving = cluster.draining | (cluster.nodes & {*gone})
@@ -194,10 +200,10 @@ def plan_restore(
 
 
 def plan_surplus(state: MetaState, sizes: Mapping[int, int], whole: Collection[int]) -> MovePlan:
-    """Remove copies where there are more than the policy asks for: of those that share a zone, then of full nodes.
+    """Plan removing surplus replicas, first from shared zones and then from the most loaded nodes.
 
-    ``whole``: data nodes that answer, whose copies equal those of all other owners, and that do not drain. As many of
-    them keep a copy as the policy asks for; a node that does not answer keeps its own until it does.
+    ``whole`` holds the data nodes that are reachable, consistent with the other owners and not draining. The
+    replication factor is always met by these nodes alone, and an unreachable node keeps its replicas until it returns.
     """
     cluster = ClusterLoad(state, sizes, ())
     for shard in largest_first(cluster.shards.values()):
@@ -219,7 +225,7 @@ def _plan(cluster: ClusterLoad, refusals: Iterable[str] = ()) -> MovePlan:
 
 
 def _move_all_copies(cluster: ClusterLoad, node_id: int, preferred: Collection[int], receivers: list[int]) -> MovePlan:
-    """Move every copy of a node to ``receivers``, to ``preferred`` ones where their zone is as good."""
+    """Plan moving all replicas of a node to ``receivers``, favouring ``preferred`` nodes if zones allow."""
     lost: list[int] = []
     unplaced: dict[str, list[int]] = {}
     for shard in largest_first(cluster.copies_on[node_id].values()):
@@ -243,7 +249,7 @@ def _move_all_copies(cluster: ClusterLoad, node_id: int, preferred: Collection[i
 
 
 def _no_receiver(cluster: ClusterLoad, policy: str, shard_ids: list[int], receivers: list[int], donor: int) -> str:
-    """Why no node can receive a copy of some shards of the donor, and what to do."""
+    """Return a message that explains why no node can receive some of the donor's shards, and what to do."""
     listed = shard_list(sorted(shard_ids))
     copies = max(cluster.shards[shard_id].copies for shard_id in shard_ids)
     if len(receivers) >= copies:
@@ -268,9 +274,9 @@ def _no_receiver(cluster: ClusterLoad, policy: str, shard_ids: list[int], receiv
 
 
 def _spread(cluster: ClusterLoad, receivers: list[int]) -> None:
-    """Move copies that share a zone to ``receivers`` in zones with fewer copies of the shard."""
+    """Move replicas that share a zone to ``receivers`` in zones with fewer replicas of the shard."""
     for shard in largest_first(cluster.shards.values()):
-        # An owner that is down may come back: nothing is moved for that time.
+        # Do not move a shard while one of its owners is down, because that owner may come back.
         while shard.staying and not shard.dropped and cluster.down.isdisjoint(shard.staying):
             crowding, _, donor = max(
                 (cluster.crowding(shard, owner), cluster.relative_load(owner), owner) for owner in shard.staying
@@ -282,11 +288,11 @@ def _spread(cluster: ClusterLoad, receivers: list[int]) -> None:
 
 
 def _even(cluster: ClusterLoad, measure: int) -> bool:
-    """Move copies until every node has about what it should of one measure, or none helps; whether any was moved."""
+    """Move replicas until one measure is balanced or no move helps; return True if any replica was moved."""
     target = cluster.target[measure]
     moved = False
     useless: set[tuple[int, int]] = set()
-    """Pairs of donor and receiver between which no move helps, until the load of one of them changes."""
+    """The donor and receiver pairs for which no move helps until the load on either node changes."""
     while True:
         excess = {node_id: cluster.excess(measure, node_id) for node_id in cluster.serving}
         uneven = {node_id for node_id, load in excess.items() if abs(load) > TOLERANCE * target[node_id]}
@@ -307,23 +313,23 @@ def _even(cluster: ClusterLoad, measure: int) -> bool:
 
 
 def _move_best_copy(cluster: ClusterLoad, measure: int, donor: int, receiver: int) -> bool:
-    """Move the copy that evens the load of donor and receiver best; False when none would help."""
+    """Move the replica that best balances the donor and the receiver; return False if no move helps."""
     fitting = min(cluster.excess(measure, donor), -cluster.excess(measure, receiver))
     apart_bytes, apart_copies = (cluster.excess(one, donor) - cluster.excess(one, receiver) for one in MEASURES)
     mean_bytes, mean_copies = cluster.mean
     missing_bytes, missing_copies = (-cluster.excess(one, receiver) for one in MEASURES)
-    # Where the receiver misses both, copies of the size that brings it to its share of both at once.
+    # If the receiver is short of both, prefer the replica size that reaches both targets together.
     fair_bytes = missing_bytes / missing_copies if measure == BYTES and missing_copies >= 1 else None
     copies_gain = (apart_copies - 1) / mean_copies / mean_copies
     best: tuple[bool, float, int, int] | None = None
     for shard in cluster.copies_on[donor].values():
         if shard.dropped or receiver in shard.occupied or cluster.all_owners_down(shard):
             continue
-        # By how much the move lowers the sum of squared deviations, halved.
+        # The gain is half the amount by which the move lowers the sum of squared deviations.
         size_bytes = shard.size_bytes
         if size_bytes / mean_bytes * ((apart_bytes - size_bytes) / mean_bytes) + copies_gain < _MIN_GAIN:
             continue
-        # Else for bytes the largest that overshoots neither node, or the smallest: nothing moves that need not.
+        # Otherwise prefer, for bytes, the largest replica that overshoots neither node, and failing that the smallest.
         large = measure == BYTES and size_bytes <= fitting
         wanted: float = -size_bytes if large else size_bytes
         if large and fair_bytes is not None:
@@ -338,7 +344,7 @@ def _move_best_copy(cluster: ClusterLoad, measure: int, donor: int, receiver: in
 
 
 def _cannot_receive(cluster: ClusterLoad, node_id: int) -> str:
-    """Why a node can receive no copy; empty when it can."""
+    """Return the reason why a node cannot receive replicas, or "" if it can."""
     if node_id not in cluster.nodes:
         return _unknown(node_id)
     if node_id in cluster.down:

@@ -1,4 +1,4 @@
-"""The number of shards in a new shard group, and the data nodes that own them. Pure."""
+"""Chooses the number of shards in a new shard group and the data nodes that own them. Pure."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ if TYPE_CHECKING:
 
 
 def group_seed(database: str, policy: str, start_ns: int, group_duration_ns: int) -> int:
-    """The number that rotates the nodes of a new group: consecutive intervals of a policy have consecutive numbers.
+    """Return the seed that rotates the owners of a new shard group; consecutive groups get consecutive seeds.
 
-    The names are part of it, because policies of equal durations would otherwise begin each interval at the same node.
+    The names are hashed in, so that retention policies with equal durations do not all start at the same node.
     """
     return start_ns // group_duration_ns + zlib.crc32(f"{database}/{policy}".encode())
 
@@ -24,9 +24,9 @@ def group_seed(database: str, policy: str, start_ns: int, group_duration_ns: int
 def eligible_nodes(
     node_ids: Sequence[int], avoid: Collection[int], draining: Collection[int], replica_n: int, seed: int
 ) -> tuple[int, ...]:
-    """The nodes for a new group: those that stay in the cluster, and others only where copies would be missing.
+    """Return the nodes for a new shard group, using draining or avoided nodes only to fill missing replicas.
 
-    Draining nodes come before those to avoid, because they accept writes; ``seed`` rotates them.
+    Draining nodes are preferred to avoided nodes, because they accept writes. ``seed`` rotates the choice.
     """
     stay = tuple(node_id for node_id in node_ids if node_id not in avoid and node_id not in draining)
     missing = min(replica_n, len(node_ids)) - len(stay)
@@ -40,15 +40,15 @@ def eligible_nodes(
 def plan_group(
     node_ids: Sequence[int], replica_n: int, seed: int, zones: Mapping[int, str] | None = None
 ) -> tuple[tuple[int, ...], ...]:
-    """Owners of each shard of a new group; empty when there are no nodes.
+    """Return the owners of each shard in a new shard group, or an empty tuple if there are no nodes.
 
-    ``replica_n`` is clamped to the number of nodes. The number of shards is the smallest that gives every node the
-    same number of copies (3 nodes, 2 copies: 3 shards), ``nodes / gcd(nodes, copies)``. Consecutive seeds rotate the
-    nodes until each was the first owner as often as any other, which takes ``gcd(nodes, copies)`` groups; then they are
-    shuffled, so that a node shares its shards with changing other nodes, and all of them take over when it fails.
+    ``replica_n`` is clamped to the number of nodes. The number of shards is ``nodes / gcd(nodes, replicas)``, the
+    smallest that gives every node the same number of replicas (3 shards for 3 nodes and 2 replicas). Consecutive seeds
+    rotate the nodes until each has been the first owner equally often, which takes ``gcd(nodes, replicas)`` groups. The
+    nodes are then reshuffled, so that the load of a failed node is spread over all other nodes.
 
-    ``zones``: of each node (``placement.zones``). The copies of a shard are then in as many as possible, which may cost
-    evenness where zones are unequal.
+    If ``zones`` maps nodes to zones (``placement.zones``), each shard's replicas span as many zones as possible, which
+    can unbalance the load if the zones differ in size.
     """
     nodes = len(node_ids)
     if nodes == 0:
@@ -67,7 +67,7 @@ def plan_group(
 
 
 def _shuffle_key(shuffle: int, node_id: int) -> bytes:
-    """A pseudo-random number of a node, equal on all machines: they must come to the same owners."""
+    """Return a pseudo-random sort key for a node that is identical on all hosts, so they agree on owners."""
     return hashlib.blake2b(f"{shuffle} {node_id}".encode(), digest_size=8).digest()
 
 
@@ -77,7 +77,7 @@ def _rotated(nodes: tuple[int, ...], seed: int) -> tuple[int, ...]:
 
 
 def heir(owner_lists: Sequence[Sequence[int]], node_ids: Sequence[int], preferred: int | None) -> int | None:
-    """The new owner of a shard that lost all: ``preferred`` if it exists, else the node with fewest of the group."""
+    """Choose an owner for an ownerless shard: ``preferred``, or the node with the fewest shards of the group."""
     if preferred in node_ids:
         return preferred
     if not node_ids:

@@ -1,8 +1,8 @@
-"""Chooses which of the nodes that may vote on the metadata do. Pure.
+"""Chooses which meta nodes are Raft voters. Pure.
 
-All of one or two vote, three of three or four, five of more: three bear the loss of one, five that of two, and more
-would only slow every change. Votes are spread over zones. A voter that stays away gives its vote to a node that is
-there.
+With one or two meta nodes all vote, with three or four there are three voters, and with more there are five. Three
+voters tolerate one failure and five tolerate two; more would only slow down changes. Voters are spread across zones,
+and a voter that stays down is replaced by a live node.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class Presence(enum.Enum):
-    """Whether a node is there, away for a moment, or for so long that it counts as lost."""
+    """Whether a node is up, briefly down, or down for so long that it is considered lost."""
 
     THERE = "there"
     AWAY = "away"
@@ -26,7 +26,7 @@ class Presence(enum.Enum):
 
 
 class Candidate(msgspec.Struct, frozen=True):
-    """A node that may vote."""
+    """A meta node that is eligible to be a voter."""
 
     address: str
     zone: str = ""
@@ -34,33 +34,33 @@ class Candidate(msgspec.Struct, frozen=True):
 
 
 class VoteChange(NamedTuple):
-    """Gives a node a vote, or takes it."""
+    """A promotion of a node to voter (``votes`` is True) or a demotion."""
 
     address: str
     votes: bool
 
 
 def wanted_votes(count: int) -> int:
-    """How many of so many nodes should vote."""
+    """Return the desired number of voters for ``count`` meta nodes."""
     return count if count < 3 else 3 if count < 5 else 5
 
 
 def losses_borne(voters: int, there: int) -> int:
-    """How many of the voters that are there may go before no majority is left; negative where none is."""
+    """Return how many more voters can fail before the quorum is lost; negative if it is already lost."""
     return there - (voters // 2 + 1)
 
 
 def next_change(candidates: Sequence[Candidate], voters: Collection[str], leader: str) -> VoteChange | None:
-    """The next step towards the best voters; None when they are. The leader keeps its vote.
+    """Return the next step towards the best set of voters, or None if no change is needed.
 
-    One change at a time, each of which leaves a majority that is there. A node gets its vote before the one that it
-    replaces loses it.
+    Each step changes one voter, preserves a live majority and never demotes the leader. A replacement is promoted
+    before the node that it replaces is demoted.
     """
     voting = [one for one in candidates if one.address in voters]
     spare = [one for one in candidates if one.address not in voters and one.presence is Presence.THERE]
     kept = [one for one in voting if one.presence is not Presence.LOST]
     present = sum(one.presence is not Presence.LOST for one in candidates)
-    # With two left of three a third vote costs nothing, and counts when its node comes back.
+    # With two of three nodes left, the third voter costs nothing and is useful when its node returns.
     size = wanted_votes(max(present, min(3, len(candidates))))
     by_zone = Counter(one.zone for one in kept)
     best = min(spare, key=lambda one: (by_zone[one.zone], one.address), default=None)

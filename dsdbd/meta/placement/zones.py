@@ -1,6 +1,6 @@
-"""How the copies of shards are divided among zones: racks, rooms or data centres that fail as a whole. Pure.
+"""Distributes shard replicas across zones, such as racks or data centres, that can fail as a unit. Pure.
 
-No zone holds two copies of a shard while another one holds none, nor three while another holds one; within that every
+If zone sizes allow, the numbers of a shard's replicas in any two zones differ by at most one. Subject to that, every
 node gets an equal share.
 """
 
@@ -16,23 +16,23 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import DataNode
 
 _SAMPLE = 240
-"""Shards by which the share of each zone is found out."""
+"""The number of shards simulated to estimate each zone's share."""
 
 
 def are_set(nodes: Iterable[DataNode]) -> bool:
-    """Whether any node has a zone."""
+    """Return True if any node has a zone."""
     return any(node.zone for node in nodes)
 
 
 def zones_of(nodes: Iterable[DataNode]) -> dict[int, str]:
-    """The zone of each node by its id. One without is a zone of its own: nothing says that it fails with another."""
+    """Return each node's zone by node ID. A node without a zone is treated as its own zone."""
     return {node.id: node.zone or f"\0{node.id}" for node in nodes}
 
 
 def plan_in_zones(
     node_ids: Sequence[int], zones: Mapping[int, str], copies: int, shards: int
 ) -> Iterator[tuple[int, ...]]:
-    """Owners of each of ``shards`` shards, ``copies`` different nodes; their order decides between equal ones."""
+    """Yield ``copies`` distinct owners for each of ``shards`` shards; the order of ``node_ids`` breaks ties."""
     members: dict[str, list[int]] = {}
     for node_id in node_ids:
         members.setdefault(zones[node_id], []).append(node_id)
@@ -45,7 +45,7 @@ def plan_in_zones(
 
 
 def shares(sizes: Mapping[str, int], copies: int) -> dict[str, float]:
-    """How many of the copies of a shard each zone holds on average; ``sizes``: its number of nodes."""
+    """Return the average number of a shard's replicas in each zone; ``sizes`` gives the nodes per zone."""
     total: Counter[str] = Counter()
     for counts in _copies_by_zone(sizes, copies, _SAMPLE):
         total.update(counts)
@@ -53,18 +53,18 @@ def shares(sizes: Mapping[str, int], copies: int) -> dict[str, float]:
 
 
 def _copies_by_zone(sizes: Mapping[str, int], copies: int, shards: int) -> Iterator[dict[str, int]]:
-    """For each shard the number of copies in each zone."""
+    """Yield, for each shard, the number of replicas in each zone."""
     nodes = sum(sizes.values())
     everywhere, rest, taking = 0, copies, list(sizes)
     while taking and len(taking) <= rest:
         everywhere, rest = everywhere + 1, rest - len(taking)
         taking = [zone for zone in taking if sizes[zone] > everywhere]
     always = {zone: min(size, everywhere) for zone, size in sizes.items()}
-    # What a zone is still to get for an equal share of each node, times the number of nodes: whole numbers only,
-    # because every machine must come to the same owners.
+    # The replicas that each zone is still owed, multiplied by the number of nodes. Integer arithmetic ensures that
+    # every host computes the same owners.
     owed = {zone: shards * (copies * sizes[zone] - always[zone] * nodes) for zone in taking}
     for left in range(shards, 0, -1):
-        # A zone that is owed a copy of every shard left must not be passed over.
+        # A zone that is owed a replica of every remaining shard must not be skipped.
         taking.sort(key=lambda zone: (owed[zone] < left * nodes, -owed[zone] / sizes[zone]))
         chosen = taking[:rest]
         for zone in chosen:

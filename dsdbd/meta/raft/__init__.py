@@ -1,19 +1,18 @@
-"""Raft: orders commands for a state machine, durably, on a changing set of voters.
+"""Raft consensus: a durable, ordered command log for a state machine, with a changing set of voters.
 
-It does not know the content of a command. The state machine applies one after the other on the Raft thread, which has
-its own event loop (``node``, ``thread``, ``ticker``). The algorithm is that of pysyncobj, pinned to 0.3.17; ``library``
-is the only module that imports it. ``core`` overrides private methods of the library to correct its faults: it commits
-only entries that are known to match the leader's, allows one change of voters at a time, keeps the log when a snapshot
-includes its beginning, steps down on a newer term, and asks for a pre-vote. A test fails when a file or a private name
-of the library changes. The journal and snapshots (``log``), the connections (``transport``) and the encoding
-(``codec``) are DSDB's own: no received byte is unpickled.
+Commands are opaque. The state machine applies them in order on the Raft thread, which has its own event loop (``node``,
+``thread``, ``ticker``). The algorithm comes from pysyncobj, pinned to 0.3.17, which only ``library`` imports. ``core``
+overrides private methods of the library to fix its bugs: it commits only entries known to match the leader's, allows
+one membership change at a time, keeps the log when a snapshot covers its start, steps down on a newer term, and adds a
+pre-vote. A test fails if a file or private name of the library changes. DSDB implements the journal and snapshots
+(``log``), connections (``transport``) and encoding (``codec``) itself, so received data is never unpickled.
 
-A leader sends an append before it has synced its own log, which it must have before it counts itself (Raft thesis,
-10.2.1). One client at the leader went from 344 to 573 commands/s by that, 64 clients from 3,940 to 5,116.
+The leader sends an append before syncing its own log, and counts itself only after the sync (Raft thesis, 10.2.1). This
+raises throughput from 344 to 573 commands/s for one client, and from 3,940 to 5,116 for 64 clients.
 
 tests/sim runs the real core, journal and snapshots under seeded crashes, power cuts, partitions and membership changes,
-and a build that acknowledges before it syncs, in which it must find the errors. ``tests/sim/membership.py`` aims
-crashes at each membership change of a cluster that grows from one node.
+and checks that it catches a variant that acknowledges before syncing. ``tests/sim/membership.py`` injects crashes at
+each membership change of a cluster that grows from one node.
 """
 
 from dsdbd.meta.raft.api import NotCommitted, PeerStatus, RaftStatus, RaftTimings, StateMachine

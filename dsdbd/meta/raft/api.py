@@ -1,4 +1,4 @@
-"""Types that the rest of DSDB shares with Raft: state machine, timings, status, and the error of a proposal."""
+"""The public types of the Raft package: the state machine, timings, status and proposal error."""
 
 from __future__ import annotations
 
@@ -21,21 +21,21 @@ class StateMachine(Protocol):
         ...
 
     def dump(self) -> bytes:
-        """Return the whole state. It must be quick, because Raft stands still meanwhile."""
+        """Serialize the whole state. This must be fast, because it blocks the Raft thread."""
         ...
 
     def load(self, blob: bytes) -> None:
-        """Replace the whole state by a dump, which may be that of another node."""
+        """Replace the whole state with a dump, which may come from another node."""
         ...
 
 
 class RaftTimings(msgspec.Struct, frozen=True):
-    """Timings in seconds; all voters of a cluster use the same."""
+    """Raft timeouts in seconds, which must be the same on all voters."""
 
     election_timeout_s: float = 1.0
     """Silence of the leader after which a node campaigns: a random time between this and twice this."""
     leader_lease_s: float = 0.8
-    """A leader steps down when a majority was silent for this time."""
+    """A leader steps down if it has not heard from a majority for this long."""
     append_period_s: float = 0.1
     """Heartbeat period of the leader when nothing is written; writes never wait for it.
 
@@ -60,7 +60,7 @@ class RaftTimings(msgspec.Struct, frozen=True):
 
     @property
     def dead_after_s(self) -> float:
-        """Silence after which a connection is closed, to be opened again."""
+        """The period of inactivity after which a connection is closed and reopened."""
         return max(5.0, 2.5 * self.election_timeout_s)
 
 
@@ -70,9 +70,9 @@ class PeerStatus(msgspec.Struct, frozen=True):
     address: str
     connected: bool
     last_contact_s: float | None
-    """Seconds since its last bytes; None when there were none since this node started."""
+    """The seconds since data was last received from the peer, or None if there was none since startup."""
     match_index: int | None
-    """Highest log index that it has acknowledged; None unless this node leads."""
+    """The highest log index that the peer has acknowledged; None unless this node is the leader."""
 
 
 class RaftStatus(msgspec.Struct, frozen=True):
@@ -88,9 +88,9 @@ class RaftStatus(msgspec.Struct, frozen=True):
     voters: tuple[str, ...]
     is_voter: bool
     has_quorum: bool
-    """Whether this node leads and a majority answers, or it follows a leader that sends heartbeats."""
+    """Whether this node is a leader that can reach a majority, or a follower that receives heartbeats."""
     removed: bool
-    """Whether the cluster has removed this node, or its leader answers that it is not a member."""
+    """Whether the cluster has removed this node, or the leader reports that it is not a member."""
     peers: tuple[PeerStatus, ...]
     journal_bytes: int
     fsyncs: int
@@ -101,10 +101,10 @@ class RaftStatus(msgspec.Struct, frozen=True):
 
 
 class NotCommitted(Exception):
-    """A command was not acknowledged.
+    """A proposed command was not acknowledged as committed.
 
-    With ``outcome_unknown`` it may still be committed: it can be repeated with the same request id. Without, it
-    certainly never will be, and can be repeated as a new request.
+    If ``outcome_unknown`` is set, the command may still commit and must be retried with the same request ID. Otherwise
+    it will never commit and can be retried as a new request.
     """
 
     def __init__(self, reason: str, *, outcome_unknown: bool) -> None:
