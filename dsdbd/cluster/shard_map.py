@@ -72,6 +72,6 @@ class ShardMap:
     def not_owner(self, shard_id: int) -> NotOwner:
         """Return the error for a request about a shard that this node does not own."""
         return NotOwner(
-            f"data node {self._own_id()} is no owner of shard {shard_id} by its metadata "
-            f"(index {self._metadata.state.index})"
+            f"data node {self._own_id()} is not an owner of shard {shard_id} according to its metadata (index "
+            f"{self._metadata.state.index})"
         )

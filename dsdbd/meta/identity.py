@@ -81,8 +81,8 @@ def load_identity(meta_dir: Path) -> Identity | None:
     except FileNotFoundError:
         if (meta_dir / "raft").exists():
             raise IdentityError(
-                f"{meta_dir} holds Raft data but no {FILE_NAME}: this node does not know who it is. Put the file back "
-                f"from a copy of the directory. If there is none, {replace_member()}."
+                f"{meta_dir} holds Raft data but no {FILE_NAME}, so this node's identity is unknown. Restore the "
+                f"file from a copy of the directory. If there is none, {replace_member()}."
             ) from None
         return None
     except OSError as error:
@@ -117,7 +117,7 @@ def replace_member(meta_id: int | None = None, data_id: int | None = None) -> st
     meta = "DROP META SERVER" + (f" {meta_id}" if meta_id is not None else "")
     data = "DROP DATA SERVER" + (f" {data_id}" if data_id is not None else "")
     return (
-        f"and if this node is one of several: run {data} and {meta} on another one, {MOVE_ASIDE}, and start it with "
-        "-join. If it has the only replica of a shard, the first statement needs FORCE: afterwards, load the moved "
-        "directories with dsdb import"
+        f"and the cluster has other nodes: run {data} and {meta} on another node, then on this node {MOVE_ASIDE}, "
+        "and start it with -join. If it has the only replica of a shard, the first statement needs FORCE: "
+        "afterwards, load the moved directories with dsdb import"
     )

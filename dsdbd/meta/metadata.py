@@ -159,8 +159,9 @@ class Metadata:
             raise MetaRefused(result.error.message)
         if not applied:
             raise OutcomeUnknown(
-                f"the metadata change is committed (index {result.index}), but this node has not heard of it (it has "
-                f"{self.state.index}): what it does next may rest on older metadata; try again when it has caught up"
+                f"the metadata change is committed (index {result.index}), but this node has not applied it yet "
+                f"(it is at index {self.state.index}) and could act on stale metadata; try again when it has "
+                "caught up"
             )
         return result
 

@@ -213,7 +213,7 @@ class FailureDetector:
     def down_reasons(self) -> dict[str, str]:
         """Return the reason why each unreachable node is considered down, keyed by address."""
         return {
-            one.address: f"{one.state.reason or 'it does not answer'}, for {self._age_s(one):.0f}s"
+            one.address: f"{one.state.reason or 'it is unreachable'}, for {self._age_s(one):.0f}s"
             for one in self._watched.values()
             if one.state.is_down
         }

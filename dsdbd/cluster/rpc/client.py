@@ -423,8 +423,8 @@ def _late_answer(answer: bytes, address: str) -> bytes:
 
 def _too_long(address: str) -> Unavailable:
     return Unavailable(
-        f"the answer of {address} is larger than {limits.MAX_INTERNAL_BODY_BYTES} bytes; "
-        "ask for a shorter time range or fewer series"
+        f"the response from {address} is larger than {limits.MAX_INTERNAL_BODY_BYTES} bytes; query a shorter time "
+        "range or fewer series"
     )
 
 

@@ -66,13 +66,13 @@ class Invitations:
         contexts = await node.peers.security.contexts()
         if contexts is None or not node.peers.security.secret:
             raise RequestError(
-                "this cluster has no secret, because only this machine reaches its nodes: further nodes of this "
-                "machine join with -join alone, and those of others cannot reach it"
+                "this cluster has no secret, because its nodes are reachable only from this host: additional "
+                "nodes on this host need only -join, and nodes on other hosts cannot connect"
             )
         now_s = time.monotonic()
         self._open = {code: end_s for code, end_s in self._open.items() if end_s > now_s}
         if len(self._open) >= limits.MAX_INVITATIONS:
-            raise RequestError(f"{len(self._open)} invitations are open already: use one, or wait until they end")
+            raise RequestError(f"{len(self._open)} invitations are already open: use one, or wait until they expire")
         code = secrets.token_hex(_CODE_BYTES)
         self._open[code] = now_s + LIFETIME_S
         log.info("invitation made", valid_s=int(LIFETIME_S))
@@ -81,12 +81,12 @@ class Invitations:
     def redeem(self, code: str, *, is_encrypted: bool) -> Grant:
         """Return the cluster's secrets to the holder of an invitation, and invalidate it. Raises SecretRefused."""
         if not is_encrypted:
-            raise SecretRefused("an invitation is taken over an encrypted connection only")
+            raise SecretRefused("an invitation can be redeemed only over an encrypted connection")
         end_s = self._open.pop(code, 0.0)
         if end_s <= time.monotonic():
             raise SecretRefused(
-                f"the invitation is not valid at {self._node.addresses.tcp}: it was used, is older than an hour, or "
-                "the node has restarted since. Make another one there: dsdb node invite"
+                f"the invitation is not valid at {self._node.addresses.tcp}: it was already used, it is older "
+                "than an hour, or the node has restarted. Create a new one on that node: dsdb node invite"
             )
         log.info("invitation used")
         return Grant(self._node.peers.security.secrets, self._node.cluster_id)
@@ -108,7 +108,7 @@ async def request_grant(invitation: str, addresses: Sequence[str]) -> Grant:
                 reasons.append(f"{address}: {error.message}")
     finally:
         await peers.close()
-    reason = "; ".join(reasons) or "-join names no member"
+    reason = "; ".join(reasons) or "-join does not list any member"
     raise SecretError(
         f"the invitation cannot be used: {reason}. Start the node with the whole line that dsdb node invite prints"
     )

@@ -150,7 +150,7 @@ class Keyring:
                 f"that file to {secret_file}, remove [meta] cluster-secret-file, restart the node, and {_REPEAT}"
             )
         if self._coordinating:
-            raise MembershipRefused(f"the cluster secret is being changed already, by {here}; one renewal is enough")
+            raise MembershipRefused(f"{here} is already renewing the cluster secret; one renewal is enough")
         file = config.cluster_file
         if file is None or not await asyncio.to_thread(current_file_secret, file):
             return StepResponse(self._process)

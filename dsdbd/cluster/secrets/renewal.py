@@ -99,7 +99,7 @@ def _check_cluster(node: LocalNode, keyring: Keyring) -> None:
         raise MembershipRefused("some nodes run version 0.1.0, which cannot change the secret: upgrade them first")
     if not keyring.may_send_secrets:
         raise MembershipRefused(
-            "this node sends unencrypted, and the new secret could be read on the network: set [cluster] "
+            "this node does not encrypt its connections, so the new secret could be intercepted: set [cluster] "
             "encryption to auto, or run the command on another node"
         )
 

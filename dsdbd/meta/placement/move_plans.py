@@ -240,7 +240,7 @@ def _move_all_copies(cluster: ClusterLoad, node_id: int, preferred: Collection[i
     refusals = []
     if lost:
         given_up = (
-            f"; if none of them comes back, DROP DATA SERVER {node_id} FORCE removes the shards that have no other "
+            f"; if no owner comes back, DROP DATA SERVER {node_id} FORCE removes the shards that have no other "
             "replica, and only dsdb import of its data directory or a backup restores their points"
         )
         refusals.append(_all_owners_down(lost) + given_up)
@@ -254,22 +254,22 @@ def _no_receiver(cluster: ClusterLoad, policy: str, shard_ids: list[int], receiv
     copies = max(cluster.shards[shard_id].copies for shard_id in shard_ids)
     if len(receivers) >= copies:
         return (
-            f"shards {listed} of {policy} are on their way between other nodes, so that no node can take a copy of "
-            "them now: give the order again when these moves are done"
+            f"shards {listed} of {policy} are being transferred between other nodes, so no node can receive a "
+            "replica now: retry when those transfers have finished"
         )
     silent, draining = sorted(cluster.down), sorted(cluster.draining - cluster.down)
-    others = [f"data node {node_id}, which does not answer" for node_id in silent]
-    others += [f"data node {node_id}, which drains" for node_id in draining]
+    others = [f"data node {node_id}, which is unreachable" for node_id in silent]
+    others += [f"data node {node_id}, which is draining" for node_id in draining]
     closed = {*cluster.serving} - {*cluster.receivers, donor}
     others += [f"data node {node_id}, which is paused or full" for node_id in sorted(closed)]
     aside = f" (not counting {', '.join(others)})" if others else ""
-    remedies = ["start the silent one"] if silent else []
-    remedies += ["end its pause or make room there"] if closed else []
-    remedies += [f"end a drain (dsdb node cancel {draining[0]})"] if draining else []
+    remedies = ["start the unreachable node"] if silent else []
+    remedies += ["resume the paused node or free disk space on the full node"] if closed else []
+    remedies += [f"cancel a drain (dsdb node cancel {draining[0]})"] if draining else []
     left = f"{len(receivers)} data node{'' if len(receivers) == 1 else 's'}"
     return (
-        f"retention policy {policy} would have fewer copies than now: {left} would be left{aside} for {copies} copies "
-        f"of shards {listed}; {', '.join([*remedies, 'add a node'])}, or lower its REPLICATION, first"
+        f"retention policy {policy} would lose replicas: {left} would be left{aside} for {copies} replicas of "
+        f"shards {listed}; first {', '.join([*remedies, 'add a node'])}, or lower its REPLICATION"
     )
 
 
@@ -348,11 +348,14 @@ def _cannot_receive(cluster: ClusterLoad, node_id: int) -> str:
     if node_id not in cluster.nodes:
         return _unknown(node_id)
     if node_id in cluster.down:
-        return f"data node {node_id} does not answer: start it first"
+        return f"data node {node_id} is unreachable: start it first"
     if node_id in cluster.draining:
-        return f"data node {node_id} is draining: it takes no shards"
+        return f"data node {node_id} is draining and does not accept shards"
     if node_id not in cluster.receivers:
-        return f"data node {node_id} takes no shards now: it is paused (dsdb node resume {node_id}) or its disk is full"
+        return (
+            f"data node {node_id} does not accept shards now: it is paused (dsdb node resume {node_id}) or its "
+            "disk is full"
+        )
     return ""
 
 
@@ -362,6 +365,6 @@ def _unknown(node_id: int) -> str:
 
 def _all_owners_down(shard_ids: list[int]) -> str:
     return (
-        f"every owner of shards {shard_list(shard_ids)} is down, so no copy can be made and the last one would be "
-        "lost: start an owner first"
+        f"every owner of shards {shard_list(shard_ids)} is down, so the shards cannot be copied and their last "
+        "replica would be lost: start an owner first"
     )

@@ -53,9 +53,9 @@ class RaftTimings(msgspec.Struct, frozen=True):
             )
         if not self.append_period_s < self.leader_lease_s < self.election_timeout_s:
             raise ValueError(
-                f"the leader lease ({self.leader_lease_s} s) must lie between the append period "
-                f"({self.append_period_s} s) and the election timeout ({self.election_timeout_s} s), "
-                "or two nodes could lead at a time"
+                f"the leader lease ({self.leader_lease_s} s) must be between the append period "
+                f"({self.append_period_s} s) and the election timeout ({self.election_timeout_s} s), or there "
+                "could be two leaders at once"
             )
 
     @property
