@@ -1,7 +1,7 @@
-"""Reads on the event loop: only from memory, only a few values, never waiting.
+"""Support for running small, memory-only reads directly on the event loop.
 
-A small query costs less than handing it to a worker thread and back, so the event loop answers it itself where it can.
-Inside ``nonblocking`` whatever would read a file, wait for a lock or take long raises WouldBlock instead, and the
+A small query costs less than a round trip to a worker thread, so the event loop executes it directly if possible. In a
+``nonblocking`` context, any operation that would read a file, wait for a lock or take long raises WouldBlock, and the
 caller hands the query to a worker thread.
 """
 
@@ -10,15 +10,15 @@ from __future__ import annotations
 import threading
 
 _LOCK_WAIT_S = 0.002
-"""A thread that holds a lock usually needs only the GIL, which waiting for the lock releases."""
+"""Time to wait for a lock on the event loop. The holder usually needs only the GIL, which waiting releases."""
 
 
 class WouldBlock(Exception):
-    """The read would block the event loop. Never shown to a user."""
+    """Raised when a read would block the event loop. This error is never shown to users."""
 
 
 class TemporarilyBlocked(WouldBlock):
-    """A file must be read first, or another thread holds the lock: the same read may succeed without blocking later."""
+    """A read is blocked by an uncached file or a held lock, and may succeed without blocking later."""
 
 
 class _State(threading.local):
@@ -29,7 +29,7 @@ _state = _State()
 
 
 class nonblocking:  # noqa: N801 - it is used like a function
-    """Inside the block this thread reads at most about ``values`` values, only from memory, and hardly waits."""
+    """Context manager that limits the current thread to reading about ``values`` values, from memory only."""
 
     __slots__ = ("_values",)
 
@@ -44,12 +44,12 @@ class nonblocking:  # noqa: N801 - it is used like a function
 
 
 def must_not_block() -> bool:
-    """Whether this thread is inside ``nonblocking``."""
+    """Return True if the current thread is in a ``nonblocking`` context."""
     return _state.values_left is not None
 
 
 def check_may_scan(values: int) -> None:
-    """Called before values are read. Raises WouldBlock when this thread may not read so many."""
+    """Charge ``values`` to the thread's nonblocking read budget, and raise WouldBlock if it is exceeded."""
     if _state.values_left is not None:
         _state.values_left -= values
         if _state.values_left < 0:
@@ -57,19 +57,19 @@ def check_may_scan(values: int) -> None:
 
 
 def check_may_wait() -> None:
-    """Called before slow work. Raises WouldBlock inside ``nonblocking``."""
+    """Raise WouldBlock in a ``nonblocking`` context. Call this before slow work."""
     if _state.values_left is not None:
         raise WouldBlock
 
 
 def check_may_read() -> None:
-    """Called before a file is read, or many rows are sorted. Raises TemporarilyBlocked inside ``nonblocking``."""
+    """Raise TemporarilyBlocked in a ``nonblocking`` context. Call this before a file read or a large sort."""
     if _state.values_left is not None:
         raise TemporarilyBlocked
 
 
 class locked:  # noqa: N801 - it is used like a function
-    """Hold a lock. Raises TemporarilyBlocked inside ``nonblocking`` if another thread does not release it soon."""
+    """Context manager that holds a lock. In a ``nonblocking`` context, contention raises TemporarilyBlocked."""
 
     __slots__ = ("_lock",)
 

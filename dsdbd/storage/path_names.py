@@ -1,9 +1,9 @@
-"""Turns names of databases, policies and measurements into names of directories. Pure.
+"""Escapes database, retention policy and measurement names for use as directory names.
 
-ASCII letters, digits, ``_``, ``-`` and, behind the first character, ``.`` stay as they are; every other UTF-8 byte
-becomes ``%XX``. So ``/``, ``..``, an empty name and control characters cannot reach the file system, and different
-names stay different. A result over MAX_NAME_BYTES is cut and ends in ``%~`` and a digest; the files inside state the
-whole name.
+ASCII letters, digits, ``_``, ``-`` and any non-leading ``.`` are kept, and every other UTF-8 byte becomes ``%XX``.
+Slashes, ``..``, empty names and control characters therefore never reach the file system, and distinct names remain
+distinct. A result longer than ``MAX_NAME_BYTES`` is truncated and ends with ``%~`` and a hash; the files in the
+directory record the full name.
 """
 
 from __future__ import annotations
@@ -12,20 +12,20 @@ import hashlib
 import string
 
 MAX_NAME_BYTES = 180
-"""File systems allow 255 bytes; the rest is room for suffixes."""
+"""Maximum length of an escaped name. File systems allow 255 bytes; the remainder is reserved for suffixes."""
 
 _PLAIN = frozenset((string.ascii_letters + string.digits + "_-").encode())
 _DIGEST_BYTES = 16
 
 
 def escape_name(name: str) -> str:
-    """The directory name; different names give different results."""
+    """Return a safe directory name for ``name``. Distinct names produce distinct results."""
     pieces = [
         chr(byte) if byte in _PLAIN or (byte == 0x2E and at > 0) else f"%{byte:02X}"
         for at, byte in enumerate(name.encode(errors="surrogatepass"))
     ]
     escaped = "".join(pieces) or "%"
-    # The store uses ".tmp" and "corrupt" itself: a name that looks like them gets its last dot or first letter escaped.
+    # The store reserves the ".tmp" suffix and the name "corrupt", so escape the dot or the first letter.
     if escaped.endswith(".tmp"):
         escaped = escaped[:-4] + "%2Etmp"
     if escaped == "corrupt":

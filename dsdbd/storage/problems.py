@@ -1,4 +1,4 @@
-"""The problems that a store reports. A problem about a file lasts as long as the file exists."""
+"""Problems reported by a store. A problem that concerns a file is reported for as long as the file exists."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ CORRUPT_DIR = "corrupt"
 
 
 class FileProblem(str):
-    """A message about the file or directory ``path``."""
+    """A problem message that is associated with the file or directory ``path``."""
 
     path: Path
 
@@ -25,7 +25,7 @@ class FileProblem(str):
 
 
 class Quarantined(FileProblem):
-    """A message about a file in ``corrupt/``. ``shard_id`` is None for a WAL file, which has rows of any shard."""
+    """A problem message about a quarantined file. ``shard_id`` is None for a WAL file, which spans shards."""
 
     shard_id: int | None
 
@@ -37,13 +37,13 @@ class Quarantined(FileProblem):
 
 
 def quarantined_in(directory: Path, shard_id: int | None = None) -> Iterator[Quarantined]:
-    """Yield a problem for each file that was moved to ``corrupt/`` in the directory before this start."""
+    """Yield a problem for each file in the directory's ``corrupt/`` subdirectory."""
     for path in sorted((directory / CORRUPT_DIR).glob("*")):
         yield Quarantined(f"the corrupt file {path} was quarantined, and its rows are not served", path, shard_id)
 
 
 class Problems:
-    """The most recent problems of a store. Any thread may use it."""
+    """A thread-safe, bounded collection of the most recent problems of a store."""
 
     def __init__(self, max_count: int) -> None:
         self._max_count = max_count
@@ -62,7 +62,7 @@ class Problems:
             return True
 
     def current(self) -> list[str]:
-        """Return the problems, and forget each problem whose file was removed."""
+        """Return the current problems, discarding those whose file no longer exists."""
         with self._lock:
             problems = list(self._by_subject.values())
         gone = [one for one in problems if isinstance(one, FileProblem) and not _may_exist(one.path)]

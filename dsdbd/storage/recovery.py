@@ -1,4 +1,4 @@
-"""Recovery: replays the write-ahead log into memory when a store opens."""
+"""Crash recovery, which replays the WAL into memory when a store opens."""
 
 from __future__ import annotations
 
@@ -24,20 +24,20 @@ from dsdbd.storage.wal.format import Record, RecordKind
 from dsdbd.storage.wal.log import Position, last_drops, log_files, replay
 
 _MEMORY_CHECK_S = 0.05
-"""How often the replay checks its memory; it reads some tens of megabytes meanwhile."""
+"""Interval between memory checks during replay. Replay reads tens of megabytes in this time."""
 _PROGRESS_S = 1.0
-"""How often the replay reports its progress."""
+"""Interval between progress reports during replay."""
 _START = (-1, -1)
-"""A position before all records."""
+"""A WAL position that sorts before every record."""
 _PREFETCHED_RECORDS = 16
-"""Decoded records that may wait for their insertion."""
+"""Maximum number of decoded records queued for insertion."""
 _LARGE_RECORD_BYTES = 8 << 20
 _FEW_KEYS = 64
-"""Up to so many keys are looked up one by one: that is quicker than a digest of their bytes."""
+"""Up to this many series keys are looked up individually, which is faster than hashing the encoded list."""
 
 
 class _DecodedRecord(msgspec.Struct, frozen=True):
-    """A record from the thread that reads ahead; ``content`` is the error where it cannot be decoded."""
+    """A WAL record decoded by the read-ahead thread. If decoding failed, ``content`` is the error."""
 
     position: Position
     key: ShardKey
@@ -45,7 +45,13 @@ class _DecodedRecord(msgspec.Struct, frozen=True):
 
 
 class Replayed(NamedTuple):
-    """Number of the newest log file, 0 without any; rows inserted; and records skipped, because segments have them."""
+    """The result of a WAL replay.
+
+    Attributes:
+        newest: The number of the newest WAL file, or 0 if there is none.
+        rows: The number of rows inserted.
+        skipped: The number of records skipped because they were already flushed to segments.
+    """
 
     newest: int
     rows: int
@@ -61,13 +67,16 @@ def replay_log(
     report: Callable[[str], None],
     progress: Callable[[str], None],
 ) -> Replayed:
-    """Insert the rows of the log's records into heads.
+    """Replay the WAL, inserting the rows of its records into the shards' heads.
 
-    Records before a shard's checkpoint are in its segments already. Rows before the last DROP record of a shard must
-    not even reach a segment, because the shard may have newer segments; so the DROP records are found first. A second
-    thread reads, checks and decodes ahead. ``wait_for_memory`` is called often and returns when memory may take more.
-    ``memory_bytes`` sizes the read-ahead and the cache of series keys. ``report`` gets a sentence about each problem.
-    Raises OSError where a file cannot be read at all.
+    Records before a shard's checkpoint are skipped, because they are already in segments. DROP records are located
+    first: rows that precede a shard's last DROP must never be flushed, since the shard may already have newer segments.
+    A second thread reads, verifies and decodes records ahead. Raises OSError if a file cannot be read at all.
+
+    Args:
+        wait_for_memory: Called periodically; blocks until there is memory for more rows.
+        memory_bytes: Determines the size of the read-ahead queue and of the series key cache.
+        report: Called with a message for each problem found.
     """
     starts = _ReplayStarts(last_drops(wal_dir), shard_for)
     begins: dict[int, int] = {}
@@ -96,7 +105,7 @@ def replay_log(
 
 
 class _ReplayStarts:
-    """Positions from which on records must be replayed, by shard. ``skipped``: number of records before them."""
+    """Tracks the WAL position at which replay starts for each shard. ``skipped`` counts already flushed records."""
 
     def __init__(self, last_drops: dict[int, Position], shard_for: Callable[[ShardKey], Shard]) -> None:
         self.skipped = 0
@@ -105,7 +114,7 @@ class _ReplayStarts:
         self._checkpoints: dict[int, Position] = {}
 
     def needs_replay(self, position: Position, key: ShardKey) -> bool:
-        """Whether a record at this position must be replayed. Raises OSError where the shard cannot be read."""
+        """Return True if the record at ``position`` must be replayed. Raises OSError if the shard is unreadable."""
         if position <= self._last_drops.get(key.shard_id, _START):
             return False
         checkpoint = self._checkpoints.get(key.shard_id)
@@ -119,7 +128,7 @@ class _ReplayStarts:
             shard = self._shard_for(key)
         except DSDBError:
             return _START
-        # Loading finds damaged segments, which make the checkpoint void.
+        # Loading detects corrupt segments, which invalidate the checkpoint.
         shard.load()
         return shard.checkpoint() or _START
 
@@ -136,7 +145,7 @@ def _decode(record: Record, known_keys: KnownKeys) -> Batch | tuple[Tombstone, .
     def keys(measurement: str, encoded: bytes | memoryview, count: int) -> Sequence[bytes]:
         if count <= _FEW_KEYS:
             return decode_keys(encoded)
-        # A copy: the whole log file must not stay in memory as long as the keys wait.
+        # Copy the bytes, so that queued keys do not keep the whole WAL file in memory.
         encoded_keys = EncodedKeys(bytes(encoded), count, record.key.shard_id, measurement, known_keys)
         encoded_keys.parse_new()
         return encoded_keys
@@ -154,7 +163,7 @@ def _apply(
     shard_for: Callable[[ShardKey], Shard],
     report: Callable[[str], None],
 ) -> int:
-    """Insert the rows of one record into a head, or apply its tombstones; returns the number of rows."""
+    """Apply one WAL record, either rows or tombstones, to its shard and return the number of rows inserted."""
     content = record.content
     try:
         if isinstance(content, CorruptData):
@@ -162,7 +171,8 @@ def _apply(
         shard = shard_for(record.key)
         shard.load()
         if isinstance(content, tuple):
-            # Most are in the shard's own file, which a start must not rewrite: the disk may be full.
+            # Most tombstones are already in the shard's file. Avoid rewriting it at startup, because the disk may be
+            # full.
             new = [one for one in content if not shard.state.tombstones.of(one.measurement).hides(one)]
             if new:
                 shard.delete(*new)
@@ -178,7 +188,7 @@ def _apply(
 
 
 class _Prefetch:
-    """Runs an iterator in a thread of its own, a few records ahead; to be used in ``with`` and iterated once."""
+    """Runs an iterator a few records ahead in a background thread. Use as a context manager and iterate once."""
 
     def __init__(self, records: Iterator[_DecodedRecord], count: int) -> None:
         self._records = records
@@ -193,7 +203,7 @@ class _Prefetch:
                 self._ready.put(record)
                 if self._stopped.is_set():
                     return
-        except BaseException as error:  # raised again in the thread that takes the records
+        except BaseException as error:  # re-raised in the consuming thread
             end = error
         self._ready.put(end)
 
@@ -210,7 +220,7 @@ class _Prefetch:
     def __exit__(self, *exception: object) -> None:
         self._stopped.set()
         while self._thread.is_alive():
-            # Make room: the thread may be waiting to put a record.
+            # Drain the queue, because the thread may be blocked on ``put``.
             while not self._ready.empty():
                 self._ready.get()
             self._thread.join(0.01)

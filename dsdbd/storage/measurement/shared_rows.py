@@ -1,4 +1,4 @@
-"""SharedRows: the rows of one measurement in a shared segment."""
+"""Access to the rows of one measurement within a shared segment."""
 
 from __future__ import annotations
 
@@ -18,21 +18,22 @@ from dsdbd.storage.measurement.memory_block import MemoryBlock
 from dsdbd.storage.segment.shared_segment import SharedSegment
 
 SHARED_NUMBERS = (0, 0)
-"""Stands for all shared segments where tombstones list files; the numbers of other segments begin at 1."""
+"""Represents all shared segments in a tombstone's file list. Regular segment numbers start at 1."""
 
 _ONLY_SERIES: Int64s = np.zeros(1, dtype=np.int64)
 
 
 class SharedRows:
-    """Rows of a measurement in ``file``; made when the measurement is read.
+    """The rows of one measurement in a shared segment, created on demand when the measurement is read.
 
-    ``rows``: at most so many. ``measurement``, ``min_ns``, ``max_ns``, ``fields``: as of a segment.
+    ``measurement``, ``min_ns``, ``max_ns`` and ``fields`` have the same meaning as in ``Segment``. ``rows`` is an upper
+    bound on the row count.
     """
 
     __slots__ = ("_blocks", "_columns", "fields", "file", "max_ns", "measurement", "min_ns", "rows")
 
     def __init__(self, file: SharedSegment, measurement: str, columns: Mapping[int, slice], numbers: FieldNumbers):
-        """``columns``: places of the columns of each field, at least one, by its number."""
+        """Create the view. ``columns`` maps each field ID to its range of columns and must not be empty."""
         self.file = file
         self.measurement = measurement
         self._columns = [(numbers.field(number), places) for number, places in columns.items()]
@@ -44,20 +45,23 @@ class SharedRows:
 
     @staticmethod
     def find(file: SharedSegment, measurement: str, numbers: FieldNumbers) -> SharedRows | None:
-        """The rows of a measurement in a file; None where it has none."""
+        """Return the rows of a measurement in a shared segment, or None if the segment has none."""
         columns = {number: places for number in numbers.of(measurement) if (places := file.columns_of(number))}
         return SharedRows(file, measurement, columns, numbers) if columns else None
 
     def newest_version(self) -> int:
-        """Greatest version of a row."""
+        """Return the highest row version."""
         return max(int(self.file.bounds.newest[places].max()) for _, places in self._columns)
 
     def series(self) -> Int64s:
-        """Numbers of the series."""
+        """Return the distinct IDs of the series that have rows."""
         return np.unique(np.concatenate([self.file.series[places] for _, places in self._columns]))
 
     def rows_of(self, fields: Container[str] | None = None) -> list[Rows]:
-        """The rows of each field by series and time; ``fields``: only these. Raises CorruptData, OSError."""
+        """Return one batch of rows per field, sorted by series and time. Raises CorruptData or OSError.
+
+        If ``fields`` is given, only those fields are read.
+        """
         found = []
         for field, places in self._columns:
             if fields is None or field.key in fields:
@@ -66,7 +70,7 @@ class SharedRows:
         return found
 
     def blocks(self) -> list[MemoryBlock]:
-        """The rows as blocks, the same ones as long as a reader has them. Raises CorruptData, OSError."""
+        """Return the rows as in-memory blocks, reusing blocks still held by a reader. Raises CorruptData or OSError."""
         known = [block for one in self._blocks if (block := one()) is not None]
         if known and len(known) == len(self._blocks):
             return known
@@ -78,7 +82,7 @@ class SharedRows:
 def summary_of_shared(
     name: str, catalog: SeriesCatalog, shards: Sequence[Sequence[SharedSegment]]
 ) -> MeasurementSummary:
-    """What shards have of a measurement in their shared segments, without an object for each."""
+    """Summarize a measurement across the shared segments of several shards, without creating per-shard objects."""
     numbers = [(number, catalog.fields.field(number)) for number in reversed(catalog.fields.of(name))]
     entry = catalog.entry(name)
     types: dict[str, FieldType] = {}

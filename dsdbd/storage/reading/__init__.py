@@ -1,7 +1,7 @@
-"""How queries read shards: all that a node needs for one query as if they were one.
+"""The query read path, which presents all local shards needed by a query as a single data source.
 
-``shard_set`` is the entry point. ``shard_scan`` finds the blocks of a measurement in each shard and scans them
-together. ``value_cache`` keeps the values of all small measurements of many shards in one table (``joined_values``),
-because to read each piece by itself costs as much as thousands of rows. ``measurement_cache`` keeps those of whole
-measurements that were read by themselves.
+``shard_set`` is the entry point. ``shard_scan`` finds a measurement's blocks in each shard and scans them together.
+``value_cache`` keeps the values of the small measurements of many shards in one table (``joined_values``), because each
+separate read costs as much as scanning thousands of rows. ``measurement_cache`` caches entire measurements that were
+queried individually.
 """

@@ -1,4 +1,4 @@
-"""Fields with values of several types: queries see one field, whose values are stored under several keys."""
+"""Support for fields whose type has changed. Queries see one field, although each type has its own storage key."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _NUMBERS = {FieldType.FLOAT, FieldType.INTEGER}
 def summarize(
     stored: Mapping[str, FieldType], tags: AbstractSet[str], extents: tuple[Extent, ...]
 ) -> MeasurementSummary:
-    """The summary of a measurement; ``stored``: the types by key."""
+    """Build a measurement summary that merges each field's typed keys. ``stored`` maps storage keys to types."""
     keys: dict[str, dict[str, FieldType]] = {}
     for key, kind in stored.items():
         keys.setdefault(field_of(key), {})[key] = kind
@@ -33,10 +33,11 @@ def summarize(
 
 
 def with_all_keys(request: ScanRequest, changed: Mapping[str, Mapping[str, FieldType]]) -> ScanRequest:
-    """The same request for all keys of its fields."""
+    """Return a copy of the scan request that reads every storage key of the requested fields."""
     keys = [key for field in request.fields for key in changed.get(field, (field,))]
     kinds = {kind for field in request.fields for kind in changed.get(field, {}).values()}
-    # The newest value may be a text that a query for numbers does not count.
+    # Disable the first/last-row shortcut for mixed types: the newest value may be a string, which a numeric query
+    # ignores.
     return msgspec.structs.replace(request, fields=keys, edge=request.edge if kinds <= _NUMBERS else None)
 
 
@@ -50,7 +51,7 @@ def of_other_types(request: ManyRequest) -> Iterator[ManyRequest]:
 
 
 def of_one_type(piece: Piece, changed: Mapping[str, Mapping[str, FieldType]]) -> Iterator[Piece]:
-    """The same rows in pieces in which each field has one type, under its name."""
+    """Split a batch so that each field has a single type per batch and appears under its field name."""
     pieces = [piece]
     for field, kinds in changed.items():
         if not kinds.keys().isdisjoint(piece.fields):
@@ -59,9 +60,10 @@ def of_one_type(piece: Piece, changed: Mapping[str, Mapping[str, FieldType]]) ->
 
 
 def _split(piece: Piece, field: str, kinds: Mapping[str, FieldType]) -> Iterator[Piece]:
-    """A piece for each type of a field, and one for the rows without a value.
+    """Yield one batch per type of a field, plus one for the rows in which the field is null.
 
-    Two coordinators may have stored a row with two types at the same time; then the type counts that SHOW names first.
+    Two coordinators may have concurrently stored different types in the same row. In that case, the type that SHOW
+    lists first wins.
     """
     others = {key: column for key, column in piece.fields.items() if key not in kinds}
     held = sorted((key for key in kinds if key in piece.fields), key=lambda key: list(FieldType).index(kinds[key]))

@@ -1,7 +1,7 @@
-"""JoinedValues: the values of all small measurements of several shards in one table, and the questions it answers.
+"""A queryable table that combines the values of all small measurements of several shards.
 
-Most of what people store are thousands of measurements with a few points a day, over years. To find the rows of each of
-them in each shard takes a hundred times as long as to choose them in one table.
+A typical workload has thousands of measurements with a few points per day over several years. Selecting rows from one
+combined table is about 100 times faster than looking up each measurement in each shard.
 """
 
 from __future__ import annotations
@@ -25,24 +25,27 @@ from dsdbd.storage.catalog.series_catalog import SeriesCatalog
 
 _NUMBERS = (FieldType.FLOAT, FieldType.INTEGER)
 VALUE_BYTES = 16
-"""Time and bits of a value."""
+"""Bytes per cached value: the timestamp and the 64-bit value."""
 
 
 class JoinedValues:
-    """Values of measurements, each once. It never changes, so that any thread may call every method.
+    """An immutable, thread-safe table of the deduplicated values of many measurements.
 
-    A run has the values of one field and one series, by time. ``names``: the measurements, sorted. ``changed``: those
-    with fields that changed their types, which ``changed_types`` has to read.
+    A run holds the values of one field and one series in time order.
+
+    Attributes:
+        names: The sorted measurement names.
+        changed: The measurements that have a field with several types, which must be read through ``changed_types``.
     """
 
     def __init__(self, catalog: SeriesCatalog, table: ValueTable) -> None:
-        """``table``: in order."""
+        """Build the index from ``table``, which must be sorted and deduplicated."""
         self.catalog = catalog
         starts = table.starts()
         columns = table.column[starts]
         self._bounds: Int64s = np.append(starts, len(table))
         self._time_ns, self._words, self._texts = table.time_ns, table.words, table.texts
-        # With columns of its own no table is held whole for its runs.
+        # Store one series ID per run, so that the table's per-value column IDs can be freed.
         self._series: Int64s = columns & 0xFFFF_FFFF
         of_run = columns >> 32
         firsts = np.flatnonzero(np.diff(of_run, prepend=-1))
@@ -68,17 +71,17 @@ class JoinedValues:
 
     @property
     def size_bytes(self) -> int:
-        """Memory of the values."""
+        """The memory used by the values, in bytes."""
         return len(self) * VALUE_BYTES + 24 * len(self._series) + int(self._texts.nbytes)
 
     def table(self) -> ValueTable:
-        """The values as they were given."""
+        """Return the values as a ``ValueTable``, with all versions set to 0."""
         column = np.repeat(self._fields, np.diff(self._field_runs)) << 32 | self._series
         versions = np.broadcast_to(np.int64(0), len(self))
         return ValueTable(np.repeat(column, np.diff(self._bounds)), self._time_ns, versions, self._words, self._texts)
 
     def within(self, spans: Sequence[tuple[int, int]]) -> JoinedValues:
-        """The values of some times; ``spans``: each from a first time up to, not including, a last one, apart."""
+        """Return the values whose timestamps fall in any of the half-open time ranges ``spans``."""
         inside: Bools = np.zeros(len(self), np.bool_)
         for first, end in joined_spans(spans):
             inside |= (self._time_ns >= first) & (self._time_ns < end)
@@ -90,14 +93,14 @@ class JoinedValues:
         return measurement in self._codes
 
     def _places(self, measurement: str) -> list[int]:
-        """The fields of a measurement."""
+        """Return the indexes in ``_fields`` of a measurement's fields."""
         numbers = np.array(self.catalog.fields.of(measurement), np.int64)
         at = self._fields.searchsorted(numbers)
         at = at[at < len(self._fields)]
         return [place for place in np.unique(at).tolist() if self._name_of[place] == self._codes.get(measurement)]
 
     def rows(self, measurement: str) -> list[Rows]:
-        """The rows of each field, by series and time."""
+        """Return one batch of rows per field of a measurement, sorted by series and time."""
         found = []
         for place in self._places(measurement):
             low, high = self._field_runs[place : place + 2].tolist()
@@ -110,14 +113,14 @@ class JoinedValues:
         return found
 
     def summary(self, measurement: str) -> MeasurementSummary:
-        """Fields, tag keys and extent of a measurement that has values.
+        """Return the fields, tag keys and extent of a measurement, which must be present in the table.
 
-        Of a field with values of several types it lists each type under a separate key.
+        A field with several types is listed once per type, under separate keys.
         """
         return self._summaries[self._codes[measurement]]
 
     def series_numbers(self, measurement: str) -> Int64s:
-        """The series of a measurement that have a value, ascending."""
+        """Return the ascending IDs of a measurement's series that have values."""
         parts = [self._series[slice(*self._field_runs[at : at + 2].tolist())] for at in self._places(measurement)]
         return np.unique(np.concatenate(parts)) if parts else np.empty(0, np.int64)
 
@@ -134,7 +137,7 @@ class JoinedValues:
         known: dict[tuple[tuple[str, FieldType], ...], dict[str, FieldType]] = {}
         for code, key, kind in zip(self._name_of.tolist(), self._keys, self._types.tolist(), strict=True):
             add_type(fields[code], key, TYPES[kind])
-        # Measurements with the same fields share a dictionary, which tells a planner that they are alike.
+        # Measurements with identical fields share one dictionary, so the planner can detect that by identity.
         fields = [known.setdefault(tuple(one.items()), one) for one in fields]
         extents = [(Extent(*one),) for one in zip(rows.tolist(), first.tolist(), last.tolist(), strict=True)]
         return list(map(MeasurementSummary, fields, self.series.tag_keys(), extents))
@@ -151,13 +154,13 @@ class JoinedValues:
         return np.repeat(self._name_of, np.diff(self._field_runs))
 
     def _chosen(self, measurements: Sequence[str]) -> Bools:
-        """By position in ``names`` whether a measurement is among some."""
+        """Return a mask over ``names`` that selects the given measurements."""
         chosen: Bools = np.zeros(len(self.names), np.bool_)
         chosen[[code for name in measurements if (code := self._codes.get(name)) is not None]] = True
         return chosen
 
     def scan(self, request: ManyRequest) -> Piece | None:
-        """Rows of many measurements, a run for each series; None without any."""
+        """Return the requested rows of many measurements with one run per series, or None if there are none."""
         chosen = self._chosen(request.measurements)
         parts = []
         for key, kind in request.types.items():
@@ -191,14 +194,14 @@ class JoinedValues:
         return _Part(key, kind, runs[some], starts[some], stops[some])
 
     def _piece(self, part: _Part) -> Piece:
-        """The rows of one field."""
+        """Build a result batch from the selected rows of a single field."""
         lengths = part.stops - part.starts
         series, run_series = self.series.subset(self.series.of_run[part.runs])
         times = gather(self._time_ns, part.starts, part.stops)
         return Piece(series, run_series, np.cumsum(lengths) - lengths, times, {part.key: self._values(part, lengths)})
 
     def _joined(self, parts: Sequence[_Part]) -> Piece:
-        """The rows of several fields: one for each series and time."""
+        """Build a result batch from several fields, with one row per series and timestamp."""
         lengths = [part.stops - part.starts for part in parts]
         times = np.concatenate([gather(self._time_ns, part.starts, part.stops) for part in parts])
         of_run = [np.repeat(self.series.of_run[part.runs], many) for part, many in zip(parts, lengths, strict=True)]
@@ -224,7 +227,7 @@ class JoinedValues:
         return Piece(found, run_series, np.flatnonzero(is_run[is_row]), times[is_row], fields)
 
     def _values(self, part: _Part, lengths: Int64s) -> Column:
-        """Return the values of a part, converted to its type."""
+        """Return the selected values, converted to the requested type."""
         words = gather(self._words, part.starts, part.stops)
         field = self._field_runs.searchsorted(part.runs, side="right") - 1
         stored = np.unique(self._types[field])
@@ -246,7 +249,7 @@ class JoinedValues:
 
 
 class _Part(NamedTuple):
-    """Chosen rows of one field, from ``starts`` to before ``stops`` of each run."""
+    """The selected rows of one field, as a half-open range ``starts`` to ``stops`` for each run."""
 
     key: str
     kind: FieldType
@@ -260,13 +263,13 @@ def _dtype(kind: FieldType) -> Any:
 
 
 def _counts(mask: Bools, starts: Int64s, stops: Int64s) -> Int64s:
-    """How many entries of each range are True."""
+    """Return the number of True entries of ``mask`` in each range."""
     total: Int64s = np.concatenate([np.zeros(1, np.int64), np.cumsum(mask)])
     return total[stops] - total[starts]
 
 
 def joined_spans(spans: Sequence[tuple[int, int]]) -> list[tuple[int, int]]:
-    """The same times in fewer spans."""
+    """Merge overlapping and adjacent time ranges."""
     joined: list[tuple[int, int]] = []
     for first, end in sorted(spans):
         if joined and first <= joined[-1][1]:

@@ -1,7 +1,7 @@
-"""MeasurementCache: whole measurements that have few rows in many shards, each as one block.
+"""Cache for small measurements that span many shards. Each measurement is stored as a single block.
 
-Most of what people store are many measurements with a few points a day, over years. Reading them shard by shard costs
-by the number of shards; from here a query reads them at once.
+A typical workload has many measurements with a few points per day over several years. The cost of reading them from
+shards grows with the number of shards, whereas a cached measurement takes one read.
 """
 
 from __future__ import annotations
@@ -19,13 +19,14 @@ from dsdbd.storage.scan.block_reader import ScanSource
 from dsdbd.storage.settings import StoreSettings
 
 _ENTRY_BYTES = 2_000
-"""Objects of an entry, besides the values of its block."""
+"""Python object overhead of a cache entry, excluding the values in its block."""
 
 
 class CachedMeasurement(msgspec.Struct):
-    """What a set of shards has of a measurement, as long as ``changed`` is that of its series index.
+    """The cached data of one measurement in a set of shards.
 
-    ``summary`` and ``rows`` are None until they are needed. ``size_bytes`` is 0 after the entry was evicted.
+    The entry is valid while ``changed`` equals the measurement's change counter in the catalog. ``summary`` and
+    ``rows`` are None until needed. ``size_bytes`` is 0 once the entry has been evicted.
     """
 
     changed: int
@@ -33,13 +34,13 @@ class CachedMeasurement(msgspec.Struct):
     rows: ScanSource | None = None
     size_bytes: int = _ENTRY_BYTES
     is_too_large: bool = False
-    """Whether the rows proved too large to cache, although they are few."""
+    """Whether the rows turned out to be too large to cache, despite the low row count."""
 
 
 class MeasurementCache:
-    """The measurements that were used last, by name and the IDs of the catalog and the shards. Thread-safe.
+    """Thread-safe LRU cache of measurements, keyed by name, catalog ID and shard IDs.
 
-    ``values``: those of all small measurements, which the entries of these are made of.
+    ``values`` caches the combined values of all small measurements, from which their entries are built.
     """
 
     def __init__(self, settings: StoreSettings) -> None:
@@ -52,7 +53,7 @@ class MeasurementCache:
         self._names: tuple[tuple[int, ...], tuple[int, ...], list[str]] | None = None
 
     def entry(self, measurement: str, shards: tuple[int, ...], changed: int) -> CachedMeasurement:
-        """The entry of a measurement in its present state, which is empty when that is new."""
+        """Return the cache entry for a measurement, replacing a missing or stale entry with an empty one."""
         key = measurement, shards
         with self._lock:
             found = self._entries.pop(key, None)
@@ -66,14 +67,14 @@ class MeasurementCache:
             return found
 
     def names(self, shards: tuple[int, ...], changes: tuple[int, ...], find: Callable[[], list[str]]) -> list[str]:
-        """Names of measurements, found again when one of the shards has changed."""
+        """Return the cached measurement names, calling ``find`` to refresh them if any shard has changed."""
         known = self._names
         if known is None or known[:2] != (shards, changes):
             known = self._names = shards, changes, find()
         return known[2]
 
     def keep_current(self, catalogs: Mapping[int, SeriesCatalog]) -> None:
-        """Forget what is cached for shards that were removed or moved to another catalog. ``catalogs``: by shard ID."""
+        """Evict data of shards that were removed or changed catalog. ``catalogs`` maps shard IDs to catalogs."""
         self.values.keep_current(catalogs)
         with self._lock:
             ids = {shard_id: catalog.id for shard_id, catalog in catalogs.items()}
@@ -83,7 +84,7 @@ class MeasurementCache:
                 self._forget(self._entries.pop(key))
 
     def keep_rows(self, entry: CachedMeasurement, rows: ScanSource, size_bytes: int) -> None:
-        """Add the rows to an entry; the entries that were not used for longest are evicted."""
+        """Store rows in a cache entry, evicting the least recently used entries if necessary."""
         entry.rows = rows
         with self._lock:
             if entry.size_bytes:
@@ -92,11 +93,11 @@ class MeasurementCache:
             self._evict(self._max_bytes)
 
     def size_bytes(self) -> int:
-        """Return the memory of the entries."""
+        """Return the memory used by the cache entries, in bytes."""
         return self._bytes
 
     def has_room(self) -> bool:
-        """Return whether the largest entry would fit without an eviction."""
+        """Return True if an entry of the maximum size would fit without an eviction."""
         return self._bytes + self.max_entry_bytes <= self._max_bytes
 
     def shrink(self) -> None:

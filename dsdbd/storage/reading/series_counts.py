@@ -1,4 +1,4 @@
-"""Counts the measurements and series that a node has of each database, for monitoring."""
+"""Counts the measurements and series of each database on this node, for monitoring."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ from dsdbd.storage.shard.shard import Shard
 
 _QUICK_S = 0.02
 _PAUSES_PER_COUNT = 1_000
-"""A count that takes longer is not repeated before so many times its duration have passed."""
+"""A count that takes longer than ``_QUICK_S`` is not repeated until this multiple of its duration has passed."""
 
 
 class SeriesCounts(NamedTuple):
-    """Numbers of distinct measurements and series."""
+    """The number of distinct measurements and of distinct series."""
 
     measurements: int
     series: int
 
 
 class _Counted(NamedTuple):
-    """``shards``: what the counts depend on, as it was."""
+    """Cached counts. ``shards`` records the shard state from which they were computed."""
 
     shards: list[tuple[int, int, int, int]]
     counts: SeriesCounts
@@ -36,17 +36,16 @@ class _Counted(NamedTuple):
 
 
 class SeriesCounter:
-    """Counts the series of all databases, and again only after a change, so that it may be asked every few seconds.
+    """Counts the series of each database and caches the result until a shard changes, so polling is cheap.
 
-    Where there are so many names that counting takes long, a change shows minutes later: it never takes more than a
-    thousandth of a processor.
+    If counting is slow, the result may be minutes out of date, because counting is limited to 0.1% of one CPU.
     """
 
     def __init__(self) -> None:
         self._known: dict[str, _Counted] = {}
 
     def count(self, databases: Mapping[str, Sequence[Shard]]) -> dict[str, SeriesCounts]:
-        """What the shards of each database have together, see ``count_series``. Raises OSError."""
+        """Return the measurement and series counts of each database (see ``count_series``). Raises OSError."""
         self._known = {name: self._count(self._known.get(name), shards) for name, shards in databases.items()}
         return {name: counted.counts for name, counted in self._known.items()}
 
@@ -62,17 +61,18 @@ class SeriesCounter:
 
 
 def _contents(shard: Shard) -> tuple[int, int, int, int]:
-    """Numbers that change when the shard may have other series."""
+    """Return a fingerprint that changes whenever the shard's set of series may have changed."""
     sizes = shard.sizes()
-    # After a deletion any write may bring a series back.
+    # After a delete, any write may re-create a series.
     return shard.shard_id, sizes.measurements, sizes.series, shard.changes if sizes.has_deleted else 0
 
 
 def count_series(shards: Iterable[Shard]) -> SeriesCounts:
-    """What several shards have together; a series that several retention policies have counts for each.
+    """Count the distinct measurements and series in the given shards.
 
-    Old shards that were not read since the start do not count: no file is opened for a number. Takes milliseconds where
-    there are thousands of measurements, so use it in a thread. Raises OSError.
+    A series is counted once per retention policy. Shards that have not been loaded since startup are skipped, so that
+    no file is opened just for counting. This takes milliseconds with thousands of measurements, so call it from a
+    worker thread. Raises OSError.
     """
     by_catalog: dict[SeriesCatalog, list[ShardSchema]] = defaultdict(list)
     for schema in [shard.schema for shard in shards]:
@@ -93,7 +93,7 @@ def count_series(shards: Iterable[Shard]) -> SeriesCounts:
 
 
 def _distinct_series(known: int, name: str, schemas: Sequence[ShardSchema]) -> int:
-    """How many series of a measurement that has points the shards have, of ``known`` ones that any ever had."""
+    """Count the distinct series of a non-empty measurement. ``known`` is its series count in the catalog."""
     if known <= 1:
         return 1
     found = []

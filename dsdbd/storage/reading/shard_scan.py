@@ -1,4 +1,4 @@
-"""Scans the rows of a measurement in several shards at once: a shard that has few of them costs little."""
+"""Scans a measurement across several shards in one pass, which keeps the overhead per small shard low."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _MANY_SHARDS = 4
 _SMALL_ROWS = 1_024
 _LOOSE_ROW_BYTES = 32
 _MAX_SMALL_VALUES = 600_000
-"""The kernel copies what it reads, whereas the general scan returns views of long runs."""
+"""Maximum number of values for the compiled scan. It copies what it reads, whereas the general scan returns views."""
 SHARD_COST = 400
 """Finding the rows of a measurement in one shard costs as much as reading this many values."""
 _SERIES_PER_VALUE = 2
@@ -41,10 +41,12 @@ _SERIES_PER_VALUE = 2
 
 
 class _PinnedRows(NamedTuple):
-    """Rows of a measurement in one shard; its segments are pinned.
+    """The rows of a measurement in one shard, with its segments pinned.
 
-    ``types``: of the fields to read. ``loose``: rows in any order, to be joined. ``values``: the backlog of the heads,
-    which only a small scan reads.
+    Attributes:
+        types: The types of the fields to read.
+        loose: Unsorted rows, which are combined with the unsorted rows of other shards.
+        values: Head values that are not yet in a per-measurement table. Only the compiled scan reads them.
     """
 
     state: ShardState
@@ -58,11 +60,13 @@ class _PinnedRows(NamedTuple):
 
 
 def scan_shards(states: Sequence[ShardState], request: ScanRequest) -> Iterator[Piece]:
-    """Rows in pieces, each series and time once, of every write that was acknowledged before the call.
+    """Yield the requested rows in batches, with one row per series and timestamp.
 
-    The shards must share a catalog of series. A damaged file is quarantined and the scan begins again without it, and
-    likewise without a shard that was removed. Raises OSError, and ShardUnavailable when either is found after the first
-    pieces were given; of a single shard that was removed the rest is left out.
+    The result includes every write that was acknowledged before the call. The shards must share a series catalog.
+
+    If a file is corrupt, it is quarantined and the scan restarts without it. The scan also restarts if a shard is
+    removed. If either happens after rows have been yielded, ShardUnavailable is raised, except that a single-shard scan
+    simply ends when its shard is removed. Also raises OSError.
     """
     may_be_small = IS_COMPILED and request.only_with_values
     while True:
@@ -125,7 +129,7 @@ def _unpin(pinned: Sequence[_PinnedRows]) -> None:
 
 
 def _pin_shard(state: ShardState, request: ScanRequest, *, among_many: bool, with_backlog: bool) -> _PinnedRows | None:
-    """Find the rows of a shard to read, and pin the segments; None when it has none."""
+    """Find the requested rows in a shard and pin its segments. Return None if the shard has no such rows."""
     name = request.measurement
     if not state.loaded:
         check_may_read()
@@ -141,10 +145,10 @@ def _pin_shard(state: ShardState, request: ScanRequest, *, among_many: bool, wit
             if state.shared_rows_of(name) is not shared or state.tombstones.of(name) != tombstones:
                 continue
             numbered = not state.has_unnumbered_series(name)
-            # Sorted blocks are kept for the next reader. If there are many, sorting all rows together is quicker.
+            # Sorted blocks are reused by later readers, but with many shards it is faster to sort all rows together.
             join_small = among_many and not tombstones
             tables, values = _in_memory(state, measurement, request, loose, join_small, with_backlog)
-            # Rows that came since the first sorting began were not acknowledged before the scan.
+            # Rows that arrived after the first sort started were not acknowledged before the scan, so skip them.
             unsorted = [] if is_sorted else [table for table in tables if table.has_new_rows]
             if numbered and not unsorted:
                 known = measurement.types
@@ -178,7 +182,7 @@ def _in_memory(
     join_small: bool,
     with_backlog: bool,
 ) -> tuple[list[HeadTable], list[ValueTable]]:
-    """Return the head tables to read in sorted form, and the backlog. Other tables are added to ``loose``."""
+    """Return the head tables to read in sorted form and the uncopied values. Append other rows to ``loose``."""
     name, min_ns, max_ns = request.measurement, request.min_ns, request.max_ns
     tables: list[HeadTable] = []
     values: list[ValueTable] = []
@@ -237,7 +241,7 @@ def _pieces(pinned: Sequence[_PinnedRows], request: ScanRequest) -> Iterator[Pie
 
 
 def _joined(loose: Sequence[Rows], types: Mapping[str, FieldType]) -> list[ScanSource]:
-    """One source of rows from many shards."""
+    """Sort unsorted rows from any number of shards into at most one scan source."""
     if not loose:
         return []
     check_may_scan(sum(map(len, loose)) * (1 + len(types)))
@@ -247,7 +251,7 @@ def _joined(loose: Sequence[Rows], types: Mapping[str, FieldType]) -> list[ScanS
 
 
 class ChosenSeries:
-    """The series that a request selects, to scan blocks that were found before."""
+    """The series selected by a scan request, with methods to read their rows from a list of blocks."""
 
     def __init__(self, index: SeriesIndex, request: ScanRequest) -> None:
         self._index = index
@@ -257,7 +261,7 @@ class ChosenSeries:
         self._series = index.subset(request.measurement, self._numbers)
 
     def deletions(self, tombstones: MeasurementTombstones) -> tuple[DeletionMask, ...]:
-        """Masks for the rows that tombstones hide."""
+        """Return the deletion masks that the tombstones produce for the selected series and time range."""
         check_may_wait()
         return deletion_masks(tombstones, self._numbers, self._index.select, self._request.min_ns, self._request.max_ns)
 
@@ -270,7 +274,7 @@ class ChosenSeries:
         values: list[ValueTable],
         fields: list[int],
     ) -> list[Piece] | None:
-        """Return the result of ``scan`` for rows that are not deleted; None if ``compiled_scan.read`` cannot."""
+        """Read the rows with the compiled scan, or return None if it cannot be used. Tombstones are not applied."""
         request, numbers = self._request, self._numbers
         if not len(numbers):
             return []
@@ -283,17 +287,17 @@ class ChosenSeries:
         return None if found is None else [Piece(self._series, *found)] if found else []
 
     def scan(self, sources: Sequence[ScanSource], types: Mapping[str, FieldType]) -> Iterator[Piece]:
-        """Their rows in some blocks, in pieces; ``types``: of the fields to read."""
+        """Yield batches of the selected series' rows from ``sources``, reading the fields in ``types``."""
         request = self._request
         if len(self._numbers):
             reader = BlockReader(sources, types, request.min_ns, request.max_ns)
-            # The blocks were found earlier, so each of their series has a number below the size of the index.
+            # The blocks were collected earlier, so all of their series IDs are below the current size of the index.
             wanted = WantedSeries(self._numbers, len(self._index))
             yield from Scan(self._series, wanted, reader, request.only_with_values, request.edge).pieces()
 
 
 def _by_types(pinned: Sequence[_PinnedRows]) -> list[tuple[dict[str, FieldType], list[_PinnedRows]]]:
-    """Group shards in which no field has two types."""
+    """Group shards so that no field has conflicting types within a group."""
     groups: list[tuple[dict[str, FieldType], list[_PinnedRows]]] = []
     for one in pinned:
         for types, shards in groups:

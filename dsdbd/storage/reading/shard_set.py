@@ -1,4 +1,4 @@
-"""ShardSet: several shards of one retention policy that queries read as one."""
+"""A reader that lets queries treat several shards of a retention policy as one."""
 
 from __future__ import annotations
 
@@ -27,22 +27,29 @@ from dsdbd.storage.scan.run_selection import MAX_NS, MIN_NS, RunLookup
 
 _SHARD_ID = attrgetter("shard_id")
 _MANY_SHARDS = 12
-"""Fewer shards are read each time: then a measurement that changes often need not be joined again and again."""
+"""Minimum number of shards for using the caches.
+
+Fewer shards are read directly, which avoids rebuilding entries for frequently written measurements.
+"""
 _SMALL_CELLS = 1 << 18
 _MANY_MEASUREMENTS = 16
-"""For fewer ones the values of all others are not read."""
+"""Minimum number of requested measurements that justifies loading the values of all small measurements."""
 
 
 class ShardSet:
-    """Reads shards that share a catalog of series; every method may raise OSError.
+    """Reads a set of shards that share a series catalog. Every method may raise OSError.
 
-    What a query asks for costs by the shards that have rows of the measurement, not by measurements and shards.
+    The cost of a query depends on the shards that contain the measurement, not on the total number of measurements and
+    shards.
     """
 
     def __init__(
         self, spans: Sequence[ShardSpan], cache: MeasurementCache | None = None, ids: tuple[int, ...] = ()
     ) -> None:
-        """Use ``group``, unless all shards are known to share a catalog; ``ids``: of the catalog and the shards."""
+        """Create a set of shards that share a catalog. Use ``group`` if the catalogs may differ.
+
+        ``ids`` holds the catalog ID followed by the shard IDs, and is computed if omitted.
+        """
         self.spans = spans
         self._cache = cache
         self._ids = ids or ((spans[0].state.catalog.id, *map(_SHARD_ID, spans)) if spans else ())
@@ -52,18 +59,18 @@ class ShardSet:
 
     @staticmethod
     def group(spans: Iterable[ShardSpan], cache: MeasurementCache) -> list[ShardSet]:
-        """Sets of shards with the same catalog."""
+        """Partition shards into one ``ShardSet`` per series catalog."""
         by_catalog: dict[SeriesCatalog, list[ShardSpan]] = {}
         for span in spans:
             by_catalog.setdefault(span.state.catalog, []).append(span)
         return [ShardSet(group, cache) for group in by_catalog.values()]
 
     def renewed(self) -> ShardSet:
-        """The same shards for another query."""
+        """Return a new ``ShardSet`` over the same shards, without the state cached for the previous query."""
         return ShardSet(self.spans, self._cache, self._ids)
 
     def between(self, min_ns: int, max_ns: int) -> ShardSet | None:
-        """Only the shards that may have rows within inclusive times; None without any."""
+        """Return the subset of shards that overlap an inclusive time range, or None if there are none."""
         for span in self.spans:
             if span.start_ns > max_ns or span.end_ns <= min_ns:
                 break
@@ -73,7 +80,7 @@ class ShardSet:
         return ShardSet(inside, self._cache) if inside else None
 
     def _join_all(self) -> tuple[list[JoinedShards], list[ShardSpan]]:
-        """Joined values of small measurements, and the shards that are in none, for a question about many of these."""
+        """Return the combined small-measurement tables and the shards they do not cover, building tables as needed."""
         if self._cache is None:
             return [], list(self.spans)
         if self._found is None or not self._is_complete:
@@ -81,7 +88,7 @@ class ShardSet:
         return self._found
 
     def _joined(self) -> tuple[list[JoinedShards], list[ShardSpan]]:
-        """As ``_join_all`` for a question about one measurement, which waits for nothing."""
+        """Return the combined tables and uncovered shards like ``_join_all``, without waiting for a large build."""
         if self._cache is None or (self._found is None and len(self.spans) < _MANY_SHARDS):
             return [], list(self.spans)
         if self._found is None:
@@ -90,25 +97,25 @@ class ShardSet:
         return self._found
 
     def _parts(self, measurement: str) -> tuple[list[JoinedValues], Sequence[ShardSpan]]:
-        """Where a measurement may have rows: the joined values that have some, and shards to be read by themselves."""
+        """Return the combined tables that contain a measurement, and the shards that must be read directly."""
         tables, others = self._joined()
         values = [table.values for table in tables if measurement in table.values]
         return values, [*others, *self._apart(tables, measurement)]
 
     def _apart(self, tables: Sequence[JoinedShards], measurement: str) -> list[ShardSpan]:
-        """The shards of joined values that have a measurement elsewhere."""
+        """Return the shards covered by ``tables`` that store the measurement outside of those tables."""
         ids = {shard_id for table in tables for shard_id in table.apart.get(measurement, ())}
         return [span for span in self.spans if span.shard_id in ids] if ids else []
 
     def changes(self) -> tuple[int, ...]:
-        """Return a value that differs after any change to the rows of the shards."""
+        """Return a token that changes whenever the rows of any shard change."""
         return (*self._ids[:1], *[span.state.changes for span in self.spans])
 
     def measurements(self) -> list[str]:
-        """Names of the measurements that have points, sorted; not to be changed."""
+        """Return the sorted names of the measurements that have points. Callers must not modify the list."""
         if self._cache is None:
             return self._measurements()
-        # Read before the names: a change meanwhile makes the next caller find them again.
+        # Read the counters before the names, so that a concurrent change invalidates the cached list.
         return self._cache.names(self._ids, self.changes(), self._measurements)
 
     def _measurements(self) -> list[str]:
@@ -118,7 +125,7 @@ class ShardSet:
         return sorted(names)
 
     def summary(self, measurement: str) -> MeasurementSummary:
-        """Fields, tag keys and extents; without fields for an unknown measurement. Raises WouldBlock."""
+        """Return a measurement's fields, tag keys and extents, which are empty if unknown. Raises WouldBlock."""
         if len(self.spans) < _MANY_SHARDS and self._found is None:
             return self._summary(measurement, (), self.spans)
         tables, spans = self._parts(measurement)
@@ -159,7 +166,7 @@ class ShardSet:
         return MeasurementSummary(dict(fields), tags, tuple(extents))
 
     def summaries(self, measurements: Sequence[str]) -> Iterator[tuple[str, MeasurementSummary]]:
-        """The summaries of many measurements, for which their values are joined first."""
+        """Yield (name, summary) for each measurement, using the combined tables if there are many measurements."""
         only = None
         if len(measurements) >= _MANY_MEASUREMENTS:
             tables, others = self._join_all()
@@ -172,8 +179,8 @@ class ShardSet:
                 yield name, only.values.summary(name)
 
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
-        """Series that match the predicate and have a row; none for an unknown measurement."""
-        live = self._live_series(measurement)  # first, because it opens the shards
+        """Return the series that match the predicate and have rows. The set is empty for an unknown measurement."""
+        live = self._live_series(measurement)  # must come first, because it loads the shards
         known = self.spans[0].state.catalog.find(measurement)
         if known is None:
             return SeriesSet.of(measurement, [])
@@ -185,7 +192,10 @@ class ShardSet:
         return index.subset(measurement, numbers[live[numbers]])
 
     def may_have_more_series(self, measurement: str, predicate: TagPredicate, most: int) -> bool:
-        """Return whether a shard may have more than ``most`` matching series. Raises WouldBlock instead of True."""
+        """Return True if a shard may have more than ``most`` matching series.
+
+        In a ``nonblocking`` context, WouldBlock is raised instead of returning True.
+        """
         self._load()
         if not any(span.state.has_unnumbered_series(measurement) for span in self.spans):
             known = self.spans[0].state.catalog.find(measurement)
@@ -200,7 +210,7 @@ class ShardSet:
     def _left(
         self, measurements: Sequence[str], tables: Sequence[JoinedShards], missing: Sequence[ShardSpan]
     ) -> dict[str, ShardSet]:
-        """For each measurement that has rows elsewhere than in joined values the shards where they are."""
+        """Map each measurement that has rows outside the combined tables to the shards that hold those rows."""
         apart = {name for table in tables for name in table.apart}
         return {
             name: ShardSet([*missing, *self._apart(tables, name)], self._cache)
@@ -208,7 +218,7 @@ class ShardSet:
         }
 
     def _live_series(self, measurement: str) -> Bools:
-        """By series number whether any shard has a row."""
+        """Return a mask of the series IDs that have rows in any shard."""
         tables, spans = self._parts(measurement)
         live: Bools = np.zeros(0, dtype=np.bool_)
         for span in spans:
@@ -226,7 +236,7 @@ class ShardSet:
     # --- rows
 
     def scan(self, request: ScanRequest) -> Iterator[Piece]:
-        """Rows in pieces, each series and time once; as ``shard_scan.scan_shards``."""
+        """Yield the requested rows in batches, one row per series and timestamp (see ``shard_scan.scan_shards``)."""
         within = self.between(request.min_ns, request.max_ns)
         if within is None:
             return
@@ -244,7 +254,7 @@ class ShardSet:
                 span.state.load()
 
     def _has_changed_types(self, measurement: str) -> bool:
-        """Whether a field may have values of several types; a summary takes longer than this."""
+        """Return True if a field of the measurement may have several types. This is cheaper than ``summary``."""
         self._load()
         fields = self.spans[0].state.catalog.fields
         return fields.has_typed_keys and has_changed_types(
@@ -255,7 +265,7 @@ class ShardSet:
         entry = self._entry(request.measurement)
         if entry is not None:
             self._joined()
-            # Reading all rows for the sake of a few pays off only if no other measurement is evicted for them.
+            # Caching all rows to serve just a few is worthwhile only if it does not evict another measurement.
             pays_off = request.edge is None or (self._cache is not None and self._cache.has_room())
             if entry.rows is None and not self._is_joining and pays_off:
                 self._cache_rows(entry, request.measurement)
@@ -273,7 +283,7 @@ class ShardSet:
             yield from scan_shards([span.state for span in self.spans], request)
 
     def _scan_newest(self, request: ScanRequest, count: int) -> Iterator[Piece]:
-        """The newest shards first, until each series has ``count`` rows."""
+        """Scan shards from newest to oldest until every requested series has at least ``count`` rows."""
         known = self.spans[0].state.catalog.find(request.measurement)
         if known is None:
             return
@@ -287,7 +297,7 @@ class ShardSet:
         found = np.zeros(len(known), np.int64)
         step = 1
         while left:
-            # Those of one shard group have the same times.
+            # Shards of the same shard group have the same time range.
             since = sorted({span.start_ns for span in left}, reverse=True)[:step][-1]
             newest = [span for span in left if span.start_ns >= since]
             left = [span for span in left if span.start_ns < since]
@@ -301,7 +311,7 @@ class ShardSet:
             step *= 4
 
     def scan_many(self, request: ManyRequest) -> tuple[list[Piece], dict[str, ShardSet]]:
-        """Rows of small measurements, and for each measurement that has others the shards where they are."""
+        """Return the rows of the small measurements, and the shards that remain to be scanned per measurement."""
         within = self.between(request.min_ns, request.max_ns)
         if within is None:
             return [], {}
@@ -321,14 +331,14 @@ class ShardSet:
         return not changed and sum(one.rows for one in extents) * (2 + len(fields)) <= min(_SMALL_CELLS, max_bytes // 8)
 
     def _entry(self, measurement: str) -> CachedMeasurement | None:
-        """The cached state of a measurement; None where reading the shards is as quick."""
+        """Return the cache entry for a measurement, or None if reading the shards directly is just as fast."""
         if self._cache is None or len(self.spans) < _MANY_SHARDS:
             return None
         known = self.spans[0].state.catalog.find(measurement)
         return None if known is None else self._cache.entry(measurement, self._ids, known.rows_changed)
 
     def _cache_rows(self, entry: CachedMeasurement, measurement: str) -> None:
-        """Read all rows of a measurement into its entry, if they are few and no field has two types."""
+        """Load all rows of a measurement into its cache entry if it is small and no field has several types."""
         assert self._cache is not None, "the entry is of a cache"
         if entry.is_too_large or not self._is_small(measurement, self._cache.max_entry_bytes):
             return
@@ -360,7 +370,7 @@ class ShardSet:
 
 
 def _rows_of(piece: Piece) -> Rows:
-    """Rows that need no versions any more."""
+    """Convert a scan result to ``Rows``. Versions are set to 0, because the rows are already deduplicated."""
     series = np.repeat(piece.series.numbers[piece.run_series], piece.run_lengths())
     return Rows(series, piece.time_ns, np.zeros(len(piece), dtype=np.int64), piece.fields)
 

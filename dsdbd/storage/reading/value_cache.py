@@ -1,4 +1,4 @@
-"""ValueCache: the values of small measurements of shards that do not change, joined over many shards."""
+"""Cache that combines the small-measurement values of many unchanged shards into a few tables."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.state import ShardState
 
 _FEW_BYTES = 4 << 20
-"""So many are joined in less time than one measurement is found in each of thousands of shards."""
+"""Up to this many bytes are combined synchronously, which is faster than searching thousands of shards individually."""
 _FIRST_REST_S = 0.05
-"""The question that needs the values next time is answered meanwhile."""
+"""Delay before the background thread starts combining, so that the query that triggered it can finish first."""
 _MANY_TABLES = 4
-"""So many tables become one."""
+"""The cached tables are merged into one once a query needs this many."""
 
 
 class ShardSpan:
-    """A shard, and the time range of its shard group from ``start_ns`` up to, not including, ``end_ns``.
+    """A shard and the half-open time range ``start_ns`` to ``end_ns`` of its shard group.
 
     ``state`` and ``schema`` are fixed when the span is created, so that a query uses one catalog throughout.
     """
@@ -43,7 +43,7 @@ class ShardSpan:
 
 
 class _Contents(NamedTuple):
-    """What a table has of a shard: its state and times, and the measurements of which it has nothing."""
+    """A shard's entry in a combined table: its change counter, time range and excluded measurements."""
 
     changes: int
     times: tuple[int, int]
@@ -51,9 +51,9 @@ class _Contents(NamedTuple):
 
 
 class JoinedShards:
-    """The values of small measurements of some shards, by their ids.
+    """The combined small-measurement values of several shards, which ``shards`` lists by ID.
 
-    ``apart``: for each measurement that some of them have elsewhere, the ids of these.
+    ``apart`` maps each measurement that some shards store separately to the IDs of those shards.
     """
 
     def __init__(self, values: JoinedValues, shards: Mapping[int, _Contents]) -> None:
@@ -65,7 +65,7 @@ class JoinedShards:
                 self.apart.setdefault(name, []).append(shard_id)
 
     def only(self, kept: AbstractSet[int]) -> JoinedShards:
-        """Those of some of the shards, without any whose times another shard has too."""
+        """Return the table restricted to the shard IDs in ``kept``, omitting any that overlap an excluded shard."""
         others = joined_spans([one.times for shard_id, one in self.shards.items() if shard_id not in kept])
         ends = [end for _, end in others]
         chosen = {}
@@ -78,7 +78,7 @@ class JoinedShards:
 
 
 class ValueCache:
-    """The joined values that were used last; any thread may call every method."""
+    """A thread-safe, size-limited cache of combined value tables."""
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
@@ -90,9 +90,9 @@ class ValueCache:
         self._is_awaited = False
 
     def find(self, spans: Sequence[ShardSpan], least: int) -> tuple[list[JoinedShards], list[ShardSpan]]:
-        """Values of shards that share a catalog, and the shards that are in none of these tables.
+        """Return the cached tables for shards that share a catalog, and the shards that no table covers.
 
-        These are read and joined first if they are at least ``least``. Raises OSError, WouldBlock.
+        If at least ``least`` shards are uncovered, they are read and combined first. Raises OSError or WouldBlock.
         """
         found, missing = self._known(spans)
         if len(missing) < least or not missing:
@@ -105,16 +105,17 @@ class ValueCache:
             return (found, missing) if len(missing) < least or not missing else self._join(found, missing)
 
     def find_soon(self, spans: Sequence[ShardSpan], least: int) -> tuple[list[JoinedShards], list[ShardSpan], bool]:
-        """As ``find``, but another thread joins the shards if they have many values; tells whether it does.
+        """Return the cached tables, the uncovered shards, and whether a background build is in progress.
 
-        A question about one measurement need not wait until the values of all others were read.
+        Unlike ``find``, this combines large shards in a background thread, so a query for one measurement does not wait
+        for all other measurements to be read.
         """
         found, missing = self._known(spans)
         if len(missing) < least:
             return found, missing, False
         check_may_read()
         for span in missing:
-            # Only a shard that is open tells how many values it has.
+            # A shard's value count is known only after the shard is loaded.
             span.state.load()
         if _joined_bytes(found) + _small_bytes(missing[-1].state) > self._max_bytes:
             return found, missing, False
@@ -128,7 +129,7 @@ class ValueCache:
 
     def _join_gently(self, spans: Sequence[ShardSpan]) -> None:
         self._is_closed.wait(_FIRST_REST_S)
-        # The question that needs an unreadable file reports it.
+        # An unreadable file is reported by the query that needs it.
         with contextlib.suppress(OSError, DSDBError), self._joining:
             found, missing = self._known(spans)
             if missing:
@@ -137,7 +138,7 @@ class ValueCache:
             self._thread = None
 
     def close(self) -> None:
-        """End the other thread soon, and start no more."""
+        """Stop the background thread, wait for it to exit, and prevent new threads from starting."""
         with self._lock:
             self._is_closed.set()
             thread = self._thread
@@ -145,7 +146,7 @@ class ValueCache:
             thread.join()
 
     def size_bytes(self) -> int:
-        """Return the memory of the cached tables."""
+        """Return the memory used by the cached tables, in bytes."""
         return _joined_bytes(self._tables)
 
     def shrink(self) -> None:
@@ -154,7 +155,7 @@ class ValueCache:
             self._tables = self._tables[(len(self._tables) + 1) // 2 :]
 
     def keep_current(self, catalogs: Mapping[int, SeriesCatalog]) -> None:
-        """Forget the tables of shards that were removed or moved to another catalog. ``catalogs``: by shard ID."""
+        """Evict tables with shards that were removed or changed catalog. ``catalogs`` maps shard IDs to catalogs."""
         with self._lock:
             self._tables = [
                 table
@@ -168,7 +169,7 @@ class ValueCache:
             tables = [table for table in self._tables if not table.shards.keys().isdisjoint(changes)]
         tables = [table for table in tables if table.values.catalog is spans[0].state.catalog]
         found, left = [], set(changes)
-        # Those that need no cut come first.
+        # Prefer tables that can be used whole, without filtering out shards.
         for table in sorted(tables, key=lambda one: not one.shards.keys() <= changes.keys()):
             shards = table.shards
             stale = {shard_id for shard_id, one in shards.items() if changes.get(shard_id, one.changes) != one.changes}
@@ -185,7 +186,7 @@ class ValueCache:
         return found, [span for span in spans if span.shard_id in left]
 
     def _replace(self, old: Sequence[JoinedShards], new: JoinedShards) -> None:
-        """Add a table in place of others; the oldest go when there is too much."""
+        """Replace the ``old`` tables with ``new``, evicting the oldest tables if the size limit is exceeded."""
         with self._lock:
             tables = [table for table in self._tables if all(table is not one for one in old)]
             if new.shards:
@@ -197,7 +198,7 @@ class ValueCache:
     def _join(
         self, found: list[JoinedShards], missing: Sequence[ShardSpan], *, gently: bool = False
     ) -> tuple[list[JoinedShards], list[ShardSpan]]:
-        """Join as many shards as there is room for; ``gently``: leave time to others, unless one waits for this."""
+        """Combine as many missing shards as fit in the cache. If ``gently``, throttle unless a query is waiting."""
         size_bytes = _joined_bytes(found)
         together = found if len(found) >= _MANY_TABLES else []
         parts = [table.values.table() for table in together]
@@ -210,7 +211,7 @@ class ValueCache:
             size_bytes += _small_bytes(span.state)
             if size_bytes > self._max_bytes:
                 break
-            changes = span.state.changes  # before the values: a write meanwhile makes the next caller read them again
+            changes = span.state.changes  # read before the values, so that a concurrent write invalidates them
             small = span.state.small_values()
             parts.append(small.values)
             apart = small.apart & span.schema.measurements()
@@ -232,6 +233,6 @@ def _joined_bytes(tables: Sequence[JoinedShards]) -> int:
 
 
 def _small_bytes(state: ShardState) -> int:
-    """About the memory that the values of the small measurements of a shard take."""
+    """Estimate the memory needed for the values of a shard's small measurements, in bytes."""
     values: int = sum(file.values for file in state.shared)
     return state.head_bytes + VALUE_BYTES * values

@@ -1,6 +1,6 @@
-"""Scan: reads the rows of a query from several blocks, each series and time once.
+"""Scans that read a query's rows from several blocks and return one row per series and timestamp.
 
-``run_selection`` chooses runs (all rows of one series in a block) before any row is read, ``block_reader`` cuts them by
-time and reads them. Rows of a series that only one block has at those times are given as they are stored; ``scan``
-merges only the others row by row. ``live_content`` finds the series and fields that deletes have left.
+``run_selection`` selects runs (all rows of one series in a block) before any row is read, and ``block_reader`` trims
+them to the time range and reads them. Runs that do not overlap another block are returned as stored; ``scan`` merges
+only overlapping runs row by row. ``live_content`` finds the series and fields that remain after deletes.
 """

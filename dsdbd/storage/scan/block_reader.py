@@ -1,4 +1,4 @@
-"""BlockReader: cuts runs by time, and reads their rows from blocks."""
+"""Trims series runs to a time range and reads their rows from blocks."""
 
 from __future__ import annotations
 
@@ -19,14 +19,16 @@ from dsdbd.storage.blocks.tombstone import DeletionMask, without_deleted
 from dsdbd.storage.scan.run_selection import MAX_NS, RunLookup, RunSelection
 
 PIECE_ROWS = 327_680
-"""Twenty row groups: the sixteen that are decoded together end with a series, and so have some rows more."""
+"""Default rows per batch: twenty row groups, because the sixteen decoded together extend to series boundaries."""
 
 
 class Limits(msgspec.Struct, frozen=True):
-    """Sizes of pieces, which bound the memory of a scan whatever its range; a few pieces are in memory at a time.
+    """Batch size limits, which bound a scan's memory regardless of its time range.
 
-    ``piece_rows``: rows of a piece. ``text_rows``: the same with string fields, which may be long. ``join_rows``: fewer
-    rows of a block are joined with those of other blocks, because every piece has a cost of its own.
+    Attributes:
+        piece_rows: The maximum number of rows per batch.
+        text_rows: The maximum number of rows per batch if string fields, which may be long, are read.
+        join_rows: Selections with fewer rows are combined with those from other blocks to reduce per-batch overhead.
     """
 
     piece_rows: int = PIECE_ROWS
@@ -35,7 +37,7 @@ class Limits(msgspec.Struct, frozen=True):
 
 
 class ScanSource(msgspec.Struct, frozen=True):
-    """A block with its runs by series. ``deletions``: hide its rows by the position of their series."""
+    """A block to scan, with its run lookup and the deletion masks, indexed by series position, that apply."""
 
     block: Block
     lookup: RunLookup
@@ -43,10 +45,13 @@ class ScanSource(msgspec.Struct, frozen=True):
 
 
 class BlockReader(msgspec.Struct, frozen=True, dict=True):
-    """Reads rows of several blocks, ``sources``; every method may raise DamagedBlock and OSError.
+    """Reads rows from several blocks. Every method may raise DamagedBlock or OSError.
 
-    Those of one shard stand oldest first. ``types``: fields to read. ``min_ns``, ``max_ns``: inclusive times of the
-    rows.
+    Attributes:
+        sources: The blocks. Blocks of the same shard are ordered oldest first.
+        types: The fields to read and their types.
+        min_ns: The inclusive start of the time range.
+        max_ns: The inclusive end of the time range.
     """
 
     sources: Sequence[ScanSource]
@@ -57,19 +62,19 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
 
     @cached_property
     def piece_rows(self) -> int:
-        """Number of rows that are read at once."""
+        """The maximum number of rows per batch."""
         limit = self.limits.text_rows if FieldType.STRING in self.types.values() else self.limits.piece_rows
         return min([limit, *(source.block.piece_rows for source in self.sources)])
 
-    # --- cutting runs
+    # --- trimming runs
 
     def exceeds_times(self, parts: Sequence[RunSelection]) -> bool:
-        """Whether any block has rows outside the times of the scan."""
+        """Return True if any selected block has rows outside the scan's time range."""
         lookups = [self.sources[part.source].lookup for part in parts]
         return any(lookup.min_ns < self.min_ns or lookup.max_ns > self.max_ns for lookup in lookups)
 
     def narrow(self, parts: Sequence[RunSelection], low: int | Int64s, high: int | Int64s) -> list[RunSelection]:
-        """The rows within inclusive times, which are given for all or by position."""
+        """Trim selections to an inclusive time range. Each bound is a scalar or an array by series position."""
         narrowed = []
         for part in parts:
             result: RunSelection | None
@@ -86,7 +91,7 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
         return narrowed
 
     def _narrow_run(self, part: RunSelection, low: int, high: int) -> RunSelection | None:
-        """As ``_narrow_part``, for a part of one run: the usual one of small queries."""
+        """Trim a single run to an inclusive time range. This is the fast path for small queries."""
         first, last = int(part.first_ns[0]), int(part.last_ns[0])
         if first > high or last < low:
             return None
@@ -132,7 +137,7 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
         return replace(narrowed.where(kept), times=gather(times, first[kept], last[kept]))
 
     def windows(self, parts: Sequence[RunSelection], limit: int) -> Iterator[Sequence[RunSelection]]:
-        """The parts as they are, or cut by time where they have many rows; each time of a series is in one window."""
+        """Yield the selections, split into time windows if they are large. A timestamp never spans two windows."""
         if sum(part.rows() for part in parts) <= 2 * limit:
             yield parts
             return
@@ -149,24 +154,24 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
     # --- reading
 
     def rows(self, part: RunSelection) -> Rows:
-        """Rows with versions, without those that are deleted."""
+        """Read the selected rows with their versions, excluding deleted rows."""
         versions = self.versions(part)
         times, columns = self.columns(part)
         series = np.repeat(part.position, part.stops - part.starts)
         return without_deleted(self.sources[part.source].deletions, Rows(series, times, versions, columns))
 
     def fields_of(self, block: Block) -> list[str]:
-        """Fields to read that a block has."""
+        """Return the requested fields that exist in ``block`` with the requested type."""
         return [key for key, field_type in self.types.items() if block.fields.get(key) is field_type]
 
     def columns(self, part: RunSelection) -> tuple[Int64s, dict[str, Column]]:
-        """Times and fields of some rows."""
+        """Read the timestamps and field columns of the selected rows."""
         block = self.sources[part.source].block
         starts, stops = coalesce(part.starts, part.stops)
         names = self.fields_of(block)
         try:
             if part.times is not None and len(names) == 1:
-                # Only one column must be read, so preparing would not save a read.
+                # Only one column is needed, so prefetching would not save a read.
                 return part.times, {names[0]: block.column(names[0], starts, stops)}
             block.prepare(starts, stops, names)
             return block.times(starts, stops), {name: block.column(name, starts, stops) for name in names}
@@ -174,7 +179,7 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
             raise DamagedBlock(error.message, block) from error
 
     def times(self, source: int, starts: Int64s, stops: Int64s) -> Int64s:
-        """Times of some rows of a source."""
+        """Read the timestamps of the given row ranges from one source."""
         block = self.sources[source].block
         try:
             return block.times(*coalesce(starts, stops))
@@ -182,7 +187,7 @@ class BlockReader(msgspec.Struct, frozen=True, dict=True):
             raise DamagedBlock(error.message, block) from error
 
     def versions(self, part: RunSelection) -> Int64s:
-        """Versions of some rows."""
+        """Read the versions of the selected rows."""
         block = self.sources[part.source].block
         try:
             return block.versions(*coalesce(part.starts, part.stops))

@@ -15,22 +15,22 @@ from dsdbd.storage.blocks.rows import Rows
 from dsdbd.storage.blocks.tombstone import DeletionMask, deleted_rows
 
 _STEP_ROWS = 262_144
-"""Rows compared at once: a few milliseconds."""
+"""Rows checked against tombstones per batch, which takes a few milliseconds."""
 _FIELD_STEP_ROWS = 32_768
-"""Values of a field that are read in one step; they may be long strings."""
+"""Field values read per batch. The limit is lower because values may be long strings."""
 
 
 class LiveContent(NamedTuple):
-    """The series numbers and the fields of the rows of a block that are not deleted."""
+    """The series IDs and fields that occur in the non-deleted rows of a block."""
 
     series: Int64s
     fields: Mapping[str, FieldType]
 
 
 def live_content(block: Block, masks: Sequence[DeletionMask]) -> LiveContent:
-    """Return the series and fields of the rows that no mask hides; positions in ``masks`` are the runs of the block.
+    """Return the series and fields of a block's non-deleted rows. ``masks`` must be indexed by run.
 
-    Raises CorruptData, OSError.
+    Raises CorruptData or OSError.
     """
     series = _live_series(block, masks) if masks else block.runs().series
     if not len(series):

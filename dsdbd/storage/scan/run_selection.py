@@ -1,4 +1,4 @@
-"""Chooses the runs that a scan reads, before any row is read. Pure, vectorised."""
+"""Vectorised selection of the series runs that a scan must read, using only run metadata."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from dsdbd.storage.blocks.row_ranges import expand
 MIN_NS = -(1 << 63)
 MAX_NS = (1 << 63) - 1
 _LOOKUP_SHARE = 8
-"""Fewer wanted series than this part of a block's runs are looked up each, more found in a pass over the runs."""
+"""Binary search is used if a block has over this many runs per requested series. Otherwise, all runs are checked."""
 _PORTION_ROWS = 16_384
-"""A part with fewer rows in each portion of a block is not cut there: a piece has a cost, too."""
+"""A selection is split at a block's array boundaries only if the resulting batches average at least this many rows."""
 _FIRST: Int64s = np.zeros(1, dtype=np.int64)
 
 
 class RunLookup:
-    """Finds the runs of a block by series number; made once for a block. ``min_ns``, ``max_ns``: times of the block."""
+    """An index of a block's runs by series ID. ``min_ns`` and ``max_ns`` are the block's time range."""
 
     __slots__ = ("_ascending", "_sorted", "max_ns", "min_ns", "runs")
 
@@ -34,14 +34,14 @@ class RunLookup:
         self._sorted: tuple[Int64s, Int64s] | None = None
 
     def find(self, numbers: Int64s) -> Int64s:
-        """The run of each series, -1 where the block has none."""
+        """Return the run index of each series ID, or -1 for a series that is not in the block."""
         series, order = self.by_number()
         at = np.minimum(series.searchsorted(numbers), len(series) - 1)
         found: Int64s = np.where(series[at] == numbers, at if order is None else order[at], -1)
         return found
 
     def find_one(self, number: int) -> int:
-        """As ``find`` for one series."""
+        """Return the run index of one series ID, or -1 if the series is not in the block."""
         series, order = self.by_number()
         at = int(series.searchsorted(number))
         if at >= len(series) or int(series[at]) != number:
@@ -49,7 +49,7 @@ class RunLookup:
         return at if order is None else int(order[at])
 
     def by_number(self) -> tuple[Int64s, Int64s | None]:
-        """Series numbers, ascending, and the run of each; None where the runs are in that order."""
+        """Return the sorted series IDs and their run indexes. The indexes are None if the runs are already sorted."""
         if self._ascending:
             return self.runs.series, None
         if self._sorted is None:
@@ -59,18 +59,18 @@ class RunLookup:
 
 
 class WantedSeries:
-    """The series of a scan: ``numbers``, ascending; the position of a series is its place there."""
+    """The series requested by a scan. A series' position is its index in the ascending ID array ``numbers``."""
 
     __slots__ = ("_count", "_ranks", "numbers")
 
     def __init__(self, numbers: Int64s, count: int) -> None:
-        """``count``: number of all series of the index."""
+        """Create the selection. ``count`` is the total number of series in the index."""
         self.numbers = numbers
         self._count = count
         self._ranks: Int64s | None = None
 
     def positions(self, series: Int64s) -> Int64s:
-        """Position of each of some series, -1 for those that are not wanted."""
+        """Return the position of each series ID in the selection, or -1 for a series that was not requested."""
         if len(self.numbers) == self._count:
             return series
         if self._ranks is None:
@@ -80,11 +80,15 @@ class WantedSeries:
 
 
 class RunSelection(msgspec.Struct, frozen=True):
-    """Rows of k runs of block number ``source``, in its order. All int64[k].
+    """The selected rows of k runs of the block ``source``, in block order.
 
-    ``position``: of the run's series in the scan. ``starts``, ``stops``: the selected rows of the run; at least one.
-    ``first_ns``, ``last_ns``: no selected row is earlier or later. ``times``: of all selected rows, if they were read
-    already.
+    Attributes:
+        position: int64[k], the position of each run's series in the scan.
+        starts: int64[k], the first selected row of each run.
+        stops: int64[k], the row after the last selected row. Every range is non-empty.
+        first_ns: int64[k], a lower bound on the selected timestamps.
+        last_ns: int64[k], an upper bound on the selected timestamps.
+        times: The timestamps of all selected rows, if they have already been read.
     """
 
     source: int
@@ -99,13 +103,13 @@ class RunSelection(msgspec.Struct, frozen=True):
         return len(self.position)
 
     def rows(self) -> int:
-        """Number of selected rows."""
+        """Return the number of selected rows."""
         if len(self.position) == 1:
             return int(self.stops[0]) - int(self.starts[0])
         return int((self.stops - self.starts).sum())
 
     def where(self, mask: Bools) -> RunSelection:
-        """The selected rows of some of the runs."""
+        """Return the selection restricted to the runs for which ``mask`` is True."""
         if mask.all():
             return self
         return RunSelection(
@@ -119,7 +123,7 @@ class RunSelection(msgspec.Struct, frozen=True):
 
 
 def select_runs(source: int, lookup: RunLookup, wanted: WantedSeries, min_ns: int, max_ns: int) -> RunSelection | None:
-    """Runs of a block that are of wanted series and may have rows within inclusive times; None without any."""
+    """Select a block's runs of the wanted series that overlap an inclusive time range, or return None."""
     if lookup.max_ns < min_ns or lookup.min_ns > max_ns:
         return None
     runs = lookup.runs
@@ -158,9 +162,9 @@ def _choose_one(source: int, lookup: RunLookup, number: int, min_ns: int, max_ns
 
 
 def overlapping_series(parts: Sequence[RunSelection], series: int) -> Bools | None:
-    """bool[series]: which series may have rows of the same time in two parts; None when no series has.
+    """Return a mask of the series whose time ranges overlap between selections, or None if there are none.
 
-    Includes series whose times in one part lie between those of others, although these may have no time in common.
+    The test is conservative: it includes a series whose rows in one selection fall in a gap between its other rows.
     """
     if len(parts) < 2:
         return None
@@ -174,7 +178,7 @@ def overlapping_series(parts: Sequence[RunSelection], series: int) -> Bools | No
     for part in parts:
         at = part.position
         low, high = earliest[at], latest[at]
-        # Before its first run the bounds of a series enclose no time.
+        # Before a series' first run, its bounds form an empty range.
         found[at] |= (part.first_ns <= high) & (part.last_ns >= low)
         earliest[at] = np.minimum(low, part.first_ns)
         latest[at] = np.maximum(high, part.last_ns)
@@ -182,16 +186,16 @@ def overlapping_series(parts: Sequence[RunSelection], series: int) -> Bools | No
 
 
 def overlapping_times(parts: Sequence[RunSelection], series: int) -> tuple[Int64s, Int64s]:
-    """Inclusive times, int64[series] each, outside of which no series has rows of the same time in two parts.
+    """Return, per series, an inclusive time range that contains all overlap between the selections.
 
-    The first time is greater than the last where a series has no such rows.
+    For a series without overlap, the start of the range is greater than its end.
     """
     earliest = np.full(series, MAX_NS, dtype=np.int64)
     latest = np.full(series, MIN_NS, dtype=np.int64)
     low, high = earliest.copy(), latest.copy()
     for part in parts:
         at = part.position
-        # The times that a run shares with those before it; none where first > last.
+        # The overlap between this run and the earlier runs, which is empty if first > last.
         first, last = np.maximum(part.first_ns, earliest[at]), np.minimum(part.last_ns, latest[at])
         meets = first <= last
         low[at[meets]] = np.minimum(low[at[meets]], first[meets])
@@ -202,14 +206,14 @@ def overlapping_times(parts: Sequence[RunSelection], series: int) -> tuple[Int64
 
 
 def in_time_order(parts: Sequence[RunSelection]) -> list[RunSelection]:
-    """Parts by time; all must be of one series, and no two of overlapping times."""
+    """Sort selections by time. They must all belong to one series and must not overlap."""
     return sorted(parts, key=lambda part: int(part.first_ns[0]))
 
 
 def divide(part: RunSelection, rows: int, portions: Int64s) -> list[RunSelection]:
-    """Cut a part into pieces of at most ``rows`` rows; a run is cut only when it is long.
+    """Split a selection into batches of at most ``rows`` rows, splitting only long runs.
 
-    ``portions``: rows of the block at which a part is cut as well, whatever run is there, unless it has few rows.
+    The selection is also split at the block rows listed in ``portions``, unless the batches would be too small.
     """
     lengths = part.stops - part.starts
     ends = np.cumsum(lengths)
@@ -236,7 +240,7 @@ def divide(part: RunSelection, rows: int, portions: Int64s) -> list[RunSelection
 
 
 def _portion(part: RunSelection, begins: Int64s, ends: Int64s, low: int, high: int) -> RunSelection:
-    """Rows ``low`` to ``high`` of a part, counted within the part."""
+    """Return rows ``low`` to ``high`` of a selection, counted from the start of the selection."""
     first = int(ends.searchsorted(low, side="right"))
     last = int(begins.searchsorted(high, side="left"))
     starts, stops = part.starts[first:last].copy(), part.stops[first:last].copy()
@@ -247,7 +251,7 @@ def _portion(part: RunSelection, begins: Int64s, ends: Int64s, low: int, high: i
 
 
 def series_groups(parts: Sequence[RunSelection], series: int, rows: int) -> list[list[RunSelection]]:
-    """Group parts by series, so that each group has about ``rows`` rows, or one series."""
+    """Regroup selections by series so that each group has about ``rows`` rows or a single series."""
     weights = np.zeros(series, dtype=np.int64)
     for part in parts:
         np.add.at(weights, part.position, part.stops - part.starts)
@@ -264,9 +268,9 @@ def series_groups(parts: Sequence[RunSelection], series: int, rows: int) -> list
 
 
 def time_groups(parts: Sequence[RunSelection], rows: int) -> list[list[RunSelection]]:
-    """Split parts into groups that share no timestamp. Each group but the last has at least ``rows`` rows.
+    """Split selections into groups with disjoint time ranges. All but the last have at least ``rows`` rows.
 
-    The parts of a group remain in their order, on which the precedence of equal versions depends.
+    The order of selections within a group is preserved, because it breaks ties between equal versions.
     """
     spans = sorted((int(part.first_ns.min()), int(part.last_ns.max()), at) for at, part in enumerate(parts))
     groups: list[list[int]] = [[]]
@@ -281,10 +285,10 @@ def time_groups(parts: Sequence[RunSelection], rows: int) -> list[list[RunSelect
 
 
 def in_series_order(parts: Sequence[RunSelection]) -> tuple[Int64s | None, Int64s, Int64s]:
-    """Order by (position, time) of the rows of parts that were read one after another.
+    """Compute the permutation that sorts the concatenated rows of selections by (series position, time).
 
-    No series may have overlapping times in two parts. Returns the order of the rows (None: unchanged), and of every
-    series its position and its first row in that order.
+    A series must not overlap in time between selections. Returns the permutation (None if the rows are already sorted),
+    the position of each series, and its first row in the sorted order.
     """
     position = np.concatenate([part.position for part in parts])
     first = np.concatenate([part.first_ns for part in parts])

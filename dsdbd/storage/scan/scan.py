@@ -1,7 +1,7 @@
-"""Scan: reads sorted blocks and gives pieces of rows, each series and time once.
+"""Reads sorted blocks and yields batches with one row per series and timestamp.
 
-Rows of a series that only one block has at those times are given as the block stores them. Only series that several
-blocks have at overlapping times, or one block in several versions, are merged row by row.
+Most rows are returned as the block stores them. A series is merged row by row only if it overlaps in time between
+blocks, or has several versions of a row within one block.
 """
 
 from __future__ import annotations
@@ -34,21 +34,24 @@ from dsdbd.storage.scan.run_selection import (
 
 _ONE: Int64s = np.zeros(1, dtype=np.int64)
 _TIMES_SHARE = 8
-"""Comparing the time of a row costs about this part of reading a value."""
+"""Comparing this many timestamps costs about as much as reading one value."""
 _STRING_COST = 16
 """A string counts as this many values until it has been read and its size is known."""
 _FEW_ROWS = 2_048
-"""Reading so many rows takes no longer than finding out which of them an edge needs."""
+"""Up to this many rows are read in full, which is no slower than locating the first or last rows of each series."""
 _EDGE_GROWTH = 16
 _EDGE_ROUNDS = 3
-"""An edge that proves too narrow (fields without values, rows overwritten) is widened so often, then ignored."""
+"""A first/last-rows window with too few results (due to nulls or overwrites) is tried this often before a full read."""
 
 
 class Scan(msgspec.Struct, frozen=True):
-    """One scan of a measurement; ``reader`` has the blocks and the times.
+    """A single scan of one measurement.
 
-    ``wanted``: numbers of the series in ``series``. ``only_with_values``: leave out rows without a value in any of the
-    reader's fields. ``edge``: as in ScanRequest.
+    Attributes:
+        wanted: The IDs of the series in ``series``.
+        reader: Provides the blocks, fields and time range.
+        only_with_values: Whether to skip rows in which all requested fields are null.
+        edge: If set, only the first or last rows of each series are required (see ``ScanRequest``).
     """
 
     series: SeriesSet
@@ -58,7 +61,7 @@ class Scan(msgspec.Struct, frozen=True):
     edge: Edge | None = None
 
     def pieces(self) -> Iterator[Piece]:
-        """All rows; raises DamagedBlock, OSError."""
+        """Yield the scan's rows in batches. Raises DamagedBlock or OSError."""
         reader = self.reader
         parts = []
         for number, source in enumerate(reader.sources):
@@ -67,7 +70,7 @@ class Scan(msgspec.Struct, frozen=True):
             part = select_runs(number, source.lookup, self.wanted, reader.min_ns, reader.max_ns)
             if part is not None:
                 parts.append(part)
-        # The times of runs that must be cut are searched; then all columns are read.
+        # Trimming the runs searches their timestamps. Reading the columns is charged separately below.
         check_may_scan(sum(part.rows() for part in parts) // _TIMES_SHARE)
         if reader.exceeds_times(parts):
             parts = reader.narrow(parts, reader.min_ns, reader.max_ns)
@@ -79,9 +82,9 @@ class Scan(msgspec.Struct, frozen=True):
             yield from self._read_edge(parts, self.edge)
 
     def _series_to_merge(self, parts: Sequence[RunSelection], found: Bools | None) -> Bools | None:
-        """By position whether rows of a series must be merged row by row; None when none must.
+        """Return a mask of the series positions that need a row-by-row merge, or None if there are none.
 
-        ``found``: those that have to be merged because of rows in several parts.
+        ``found`` marks the series that already need a merge because they overlap between blocks.
         """
         for part in parts:
             source = self.reader.sources[part.source]
@@ -96,9 +99,10 @@ class Scan(msgspec.Struct, frozen=True):
         return found
 
     def _with_equal_times(self, parts: Sequence[RunSelection]) -> Bools:
-        """By position whether two parts have a row of the series at the same time.
+        """Return a mask of the series positions that may have the same timestamp in two selections.
 
-        Writes that came a little out of order make all series overlap, and seldom any row the same.
+        Slightly out-of-order writes make the time ranges of all series overlap, but rarely produce duplicate
+        timestamps.
         """
         size = len(self.series)
         found: Bools = np.zeros(size, dtype=np.bool_)
@@ -123,11 +127,11 @@ class Scan(msgspec.Struct, frozen=True):
         return found
 
     def _divided(self, part: RunSelection) -> list[RunSelection]:
-        """A part in pieces that are read at once."""
+        """Split a selection into batches that are small enough for a single read."""
         return divide(part, self.reader.piece_rows, self.reader.sources[part.source].block.portions)
 
     def _repeated(self, part: RunSelection) -> Bools:
-        """Which runs have two rows of the same time."""
+        """Return a mask of the runs that contain a duplicate timestamp."""
         times = self.reader.times(part.source, part.starts, part.stops)
         places = np.cumsum(part.stops - part.starts)
         same = times[1:] == times[:-1]
@@ -148,9 +152,9 @@ class Scan(msgspec.Struct, frozen=True):
             yield from self._read_group(parts, overlapping)
 
     def _by_time(self, parts: Sequence[RunSelection], rows: int) -> Iterator[Sequence[RunSelection]]:
-        """Yield the rows in groups that share no timestamp.
+        """Yield the selections in groups with disjoint time ranges.
 
-        Rows in memory are cut at the gaps between segments, because one block can hold the rows of many shards.
+        In-memory rows are split at the gaps between segments, because one block can hold the rows of many shards.
         """
         sources = self.reader.sources
         in_memory = [part for part in parts if sources[part.source].block.is_in_memory]
@@ -166,13 +170,13 @@ class Scan(msgspec.Struct, frozen=True):
     def _read_group(self, parts: Sequence[RunSelection], overlapping: Bools | None) -> Iterator[Piece]:
         limit = self.reader.piece_rows
         rows = sum(part.rows() for part in parts)
-        # Large parts are read one by one, and may then overlap where no row is the same.
+        # Large selections are read separately, so they may overlap in time as long as no timestamp is duplicated.
         apart = overlapping is not None and rows >= self.reader.limits.join_rows * len(parts)
         to_merge = self._series_to_merge(parts, self._with_equal_times(parts) if apart else overlapping)
         if to_merge is not None:
             chosen = [part.where(to_merge[part.position]) for part in parts]
             parts = [part for part in (one.where(~to_merge[one.position]) for one in parts) if len(part)]
-            # Up to twice as many rows are merged at once, and strings of one column must stay below 2 GiB.
+            # A merge window holds up to twice this many rows, and a string column must remain below 2 GiB.
             most = max(1, limit // 2) if FieldType.STRING in self.reader.types.values() else limit
             for group in series_groups([part for part in chosen if len(part)], len(self.series), most):
                 yield from self._merged(group, most)
@@ -197,7 +201,7 @@ class Scan(msgspec.Struct, frozen=True):
         yield from self._piece(part.position, np.cumsum(lengths) - lengths, times, columns)
 
     def _joined(self, parts: list[RunSelection]) -> Iterator[Piece]:
-        """One piece of parts in which no series has overlapping times."""
+        """Yield one batch that combines selections in which no series overlaps in time."""
         if len(parts) == 1:
             yield from self._read_part(parts[0])
             return
@@ -216,7 +220,7 @@ class Scan(msgspec.Struct, frozen=True):
         yield from self._piece(position, starts, times, columns)
 
     def _merged(self, parts: Sequence[RunSelection], limit: int) -> Iterator[Piece]:
-        """Pieces of series whose rows must be merged row by row."""
+        """Yield batches for the series that require a row-by-row merge."""
         for window in self.reader.windows(parts, limit):
             yield from self._merge_window(window)
 
@@ -230,7 +234,7 @@ class Scan(msgspec.Struct, frozen=True):
             yield from self._piece(rows.series[starts], starts, rows.time_ns, rows.fields)
 
     def _piece(self, position: Int64s, starts: Int64s, times: Int64s, columns: Mapping[str, Column]) -> Iterator[Piece]:
-        """One piece, or none when no row has a value."""
+        """Yield the given rows as one batch, or nothing if no row qualifies."""
         if not len(times):
             return
         check_may_scan(sum([one.values.nbytes for one in columns.values() if one.type is FieldType.STRING]) // 8)
@@ -246,7 +250,7 @@ class Scan(msgspec.Struct, frozen=True):
         yield piece
 
     def _read_edge(self, parts: list[RunSelection], edge: Edge) -> Iterator[Piece]:
-        """At least the rows that the edge needs: reads windows of time, until each series has given enough rows."""
+        """Yield at least the first or last ``edge.count`` rows of each series, reading growing time windows."""
         pieces = self._edge_of_one_run(parts, edge)
         if pieces is not None:
             yield from pieces
@@ -266,7 +270,7 @@ class Scan(msgspec.Struct, frozen=True):
                 missing -= np.bincount(piece.run_series, piece.run_lengths(), len(missing)).astype(np.int64)
                 yield piece
             parts = [part for part in (one.where(missing[one.position] > 0) for one in parts) if len(part)]
-            # The remaining rows are beyond the cut; there are none where the cut is the end of the scan's times.
+            # Continue with the rows beyond the cutoff. There are none if the cutoff is the end of the scan's range.
             if edge.newest:
                 beyond = [part.where(cut[part.position] > self.reader.min_ns) for part in parts]
                 parts = self.reader.narrow(beyond, self.reader.min_ns, np.where(cut > self.reader.min_ns, cut - 1, cut))
@@ -277,7 +281,7 @@ class Scan(msgspec.Struct, frozen=True):
         yield from self._read_all(parts)
 
     def _edge_of_one_run(self, parts: Sequence[RunSelection], edge: Edge) -> list[Piece] | None:
-        """The rows of the edge where one run has all rows, as in most small queries; None where that does not do."""
+        """Return the first or last rows if the scan covers a single run, or None if this fast path does not apply."""
         if len(parts) != 1 or len(parts[0]) != 1 or self._series_to_merge(parts, None) is not None:
             return None
         part = parts[0]
@@ -290,12 +294,15 @@ class Scan(msgspec.Struct, frozen=True):
         return pieces if is_enough else None
 
     def _edge_times(self, parts: Sequence[RunSelection], count: int, *, newest: bool) -> Int64s:
-        """By position the time from (up to) which a series has about ``count`` rows; the end where it has fewer."""
+        """Return, per series position, the cutoff timestamp that delimits about ``count`` newest or oldest rows.
+
+        For a series with fewer rows, the cutoff is the far end of the scan's time range.
+        """
         position = np.concatenate([part.position for part in parts])
         lengths = np.concatenate([part.stops - part.starts for part in parts])
         first = np.concatenate([part.first_ns for part in parts])
         last = np.concatenate([part.last_ns for part in parts])
-        # The complement turns the order round without an overflow.
+        # The bitwise complement reverses the order without overflowing.
         order = np.lexsort((~last if newest else first, position))
         grouped = position[order]
         new = np.concatenate([np.ones(1, dtype=np.bool_), grouped[1:] != grouped[:-1]])
@@ -330,9 +337,9 @@ class Scan(msgspec.Struct, frozen=True):
 
 
 def with_first_pieces_together(pieces: Iterator[Piece], max_bytes: int) -> Iterator[list[Piece]]:
-    """The first pieces together, up to about the rows of a large one or ``max_bytes``, then each by itself.
+    """Buffer batches and yield them in lists of up to about ``PIECE_ROWS`` rows or ``max_bytes``.
 
-    When damage is found until then, a new scan can begin without the file, because no piece was given yet.
+    If corruption is detected before the first list is yielded, the scan can restart without the corrupt file.
     """
     first: list[Piece] = []
     rows = size_bytes = 0

@@ -1,9 +1,9 @@
-"""Segment: one Parquet file of one measurement, sorted by series and time and never changed.
+"""Segments: immutable Parquet files that each hold rows of one measurement, sorted by series and time.
 
-``writer`` writes it, ``reader`` reads it as a block, ``format`` is its footer and the names of its columns
-(docs/format/segment.md). Beside its pages a file has a table of runs, so the series of a file are known without reading
-rows. ``columns`` decodes columns by row group, through one bounded ``column_cache`` for the whole store; a clean stop
-saves the list of its columns (``cache_snapshot``).
+``writer`` writes a segment, ``reader`` exposes it as a block, and ``format`` defines its footer and column names (see
+docs/format/segment.md). Each file also contains a run table, so its series can be listed without reading any rows.
+``columns`` decodes columns by row group through the store-wide, size-limited ``column_cache``. A clean shutdown saves
+the list of cached columns (``cache_snapshot``).
 
-Nodes send each other whole files. So the store writes the newest format that every node reads.
+Nodes transfer whole files to each other, so the store writes the newest format that every node can read.
 """

@@ -1,7 +1,7 @@
-"""List of cached columns, saved when a store closes, so that the next start can fill the cache again.
+"""Saves the list of cached columns at shutdown, so that the cache can be warmed up after a restart.
 
-The list is a hint, kept in a file beside the databases. Files that it names may be gone, and without it columns are
-decoded by the first query that reads them.
+The list is stored in the data directory and is only advisory. The files that it references may no longer exist, and
+without the list, columns are decoded by the first query that reads them.
 """
 
 from __future__ import annotations
@@ -21,25 +21,25 @@ from dsdbd.storage.segment.writer import COMPRESSION
 from dsdbd.system import durable_files
 
 LIST_FILE = ".read-cache.json"
-"""No database has a directory of this name, because a dot in front is escaped there."""
+"""This name cannot collide with a database directory, because a leading dot in a database name is escaped."""
 _FORMAT = 1
 _TRIAL_ROWS = 16
 _MAX_COLUMNS = 10_000
-"""Only the newest are listed: some hundred kilobytes of text."""
+"""Only this many recently cached columns are saved, which amounts to a few hundred kilobytes."""
 
 CachedColumnList = Mapping[Path, Sequence[tuple[str, int, int]]]
-"""By file: column, first row group, and the row group behind the last."""
+"""For each file, the cached ranges as (column name, first row group, exclusive end row group)."""
 
 
 class _CacheFile(msgspec.Struct):
-    """Content of the file; paths are relative to it, with ``/``."""
+    """The JSON structure of the saved list. Paths are relative to the data directory and use ``/``."""
 
     format: int
     files: dict[str, list[tuple[str, int, int]]]
 
 
 def load_libraries() -> None:
-    """Use Arrow and Parquet once, because their first use takes longer than a small query."""
+    """Warm up Arrow and Parquet, whose one-time initialization takes longer than a small query."""
     pa.array(np.zeros(1), mask=np.zeros(1, dtype=np.bool_))
     values = np.arange(_TRIAL_ROWS)
     table = pa.table(
@@ -59,7 +59,7 @@ def load_libraries() -> None:
 
 
 def save_column_list(data_dir: Path, segments: Sequence[Segment], cache: ColumnCache) -> None:
-    """Save the list of cached columns. A crash leaves the list of an earlier close. Raises OSError."""
+    """Atomically save the list of cached columns. After a crash, the previous list remains. Raises OSError."""
     paths = {segment.file_id: segment.path.relative_to(data_dir).as_posix() for segment in segments}
     files: dict[str, list[tuple[str, int, int]]] = {}
     for column in cache.newest(_MAX_COLUMNS):
@@ -69,7 +69,7 @@ def save_column_list(data_dir: Path, segments: Sequence[Segment], cache: ColumnC
 
 
 def load_column_list(data_dir: Path) -> CachedColumnList:
-    """Load the list that ``save_column_list`` saved; empty where there is none, or a damaged one."""
+    """Load the saved list of cached columns. The result is empty if the file is missing or corrupt."""
     try:
         listed = decode_json((data_dir / LIST_FILE).read_bytes(), _CacheFile)
     except (OSError, msgspec.MsgspecError, UnicodeDecodeError):

@@ -1,4 +1,4 @@
-"""ColumnCache: decoded columns of segments, and open readers of their files, for all shards of a store."""
+"""Store-wide caches of decoded segment columns and of open Parquet readers."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from dsdbd.model.columns import Column
 from dsdbd.storage.blocks.rows import column_bytes
 
 _NEW_PARTS = 4
-"""New columns wait in one of so many parts of the cache."""
+"""The queue of newly added columns is limited to the cache size divided by this number."""
 _file_ids = itertools.count(1)
 
 
 def next_file_id() -> int:
-    """A number that no other segment of this process gets; names of files may be used again."""
+    """Return a process-wide unique segment ID. File names cannot serve as IDs, because they may be reused."""
     return next(_file_ids)
 
 
 class CachedColumn(msgspec.Struct, eq=False):
-    """A decoded column of the neighbouring row groups ``first`` to ``stop`` (exclusive) of one file."""
+    """A decoded column for the consecutive row groups ``first`` to ``stop`` (exclusive) of one file."""
 
     file_id: int
     name: str
@@ -37,19 +37,20 @@ class CachedColumn(msgspec.Struct, eq=False):
         self.size_bytes = column_bytes(self.column)
 
     def __len__(self) -> int:
-        """Number of row groups."""
+        """Return the number of row groups."""
         return self.stop - self.first
 
 
 class ColumnCache:
-    """Decoded columns by file, column and row group; thread-safe.
+    """A thread-safe, scan-resistant cache of decoded columns, keyed by file, column and row group.
 
-    New columns wait in a queue with a part of ``max_bytes``, then they join the queue of the others. When
-    the cache is full the first of the others is evicted, unless it was used since it last was first: then it goes to
-    the end once more, and the first new one is evicted, if it has been read. So a scan of more than fits finds a part
-    of it the next time, where a plain queue would have evicted every column just before its use.
+    New columns enter a probationary queue, which is limited to a fraction of ``max_bytes``, and then move to the main
+    queue. When the cache is full, the head of the main queue is evicted. If that column was used since it was last at
+    the head, it gets a second chance at the tail, and the oldest probationary column is evicted instead, provided that
+    it has been read. A repeated scan that exceeds the cache size therefore still gets some hits, whereas FIFO would
+    evict every column just before its next use.
 
-    ``files``: open readers of the same files. ``piece_bytes``: as in StoreSettings.
+    ``files`` is the pool of open readers. ``piece_bytes`` is the batch size limit from ``StoreSettings``.
     """
 
     def __init__(self, max_bytes: int, max_files: int = 128, piece_bytes: int = 64 << 20) -> None:
@@ -66,7 +67,7 @@ class ColumnCache:
         self._misses = 0
 
     def get(self, file_id: int, name: str, groups: list[int]) -> dict[int, CachedColumn]:
-        """The cached columns by row group, without those that are missing."""
+        """Return the cached columns for the given row groups, keyed by row group. Misses are omitted."""
         with self._lock:
             cached = self._columns.get((file_id, name), {})
             found = {group: cached[group] for group in groups if group in cached}
@@ -77,7 +78,7 @@ class ColumnCache:
             return found
 
     def find(self, file_id: int, name: str, group: int) -> CachedColumn | None:
-        """As ``get`` for one row group; it counts as a miss only when it is asked for again with ``get``."""
+        """Return the cached column for one row group, or None. Unlike ``get``, this does not count misses."""
         with self._lock:
             found = self._columns.get((file_id, name), {}).get(group)
             if found is not None:
@@ -86,15 +87,15 @@ class ColumnCache:
             return found
 
     def missing(self, file_id: int, name: str, groups: list[int]) -> list[int]:
-        """The row groups that are not cached; counts neither as hit nor as miss."""
+        """Return the row groups that are not cached, without updating the hit and miss counters."""
         with self._lock:
             cached = self._columns.get((file_id, name), {})
             return [group for group in groups if group not in cached]
 
     def put(self, column: CachedColumn) -> None:
-        """Cache a column in place of shorter ones that are parts of it.
+        """Add a column to the cache, replacing any shorter entries that it contains.
 
-        Not if any other has one of its row groups, or if it would take half of the cache.
+        The column is not cached if it overlaps any other entry or is larger than half of the cache.
         """
         if column.size_bytes * 2 > self._max_bytes:
             return
@@ -106,7 +107,7 @@ class ColumnCache:
                 return
             for part in parts:
                 self._remove(part, self._new if part in self._new else self._others)
-            # Before it is added: the new column is about to be read and must not be the one that is evicted.
+            # Evict before inserting: the new column is about to be read and must not be evicted itself.
             while self._bytes + column.size_bytes > self._max_bytes:
                 self._evict_one()
             column.used = False
@@ -120,7 +121,7 @@ class ColumnCache:
                 self._new_bytes -= self._others[-1].size_bytes
 
     def size_bytes(self) -> int:
-        """Return the memory of the cached columns."""
+        """Return the memory used by the cached columns, in bytes."""
         return self._bytes
 
     def shrink(self) -> None:
@@ -132,7 +133,7 @@ class ColumnCache:
                 self._evict_one()
 
     def _evict_one(self) -> None:
-        """Evict a column, or make one of the others the next to be evicted."""
+        """Evict one column, or give the head of the main queue a second chance."""
         queue = self._others or self._new
         if self._others and self._others[0].used:
             self._others[0].used = False
@@ -153,7 +154,7 @@ class ColumnCache:
             self._columns.pop((column.file_id, column.name), None)
 
     def drop(self, file_id: int) -> None:
-        """Drop the columns of a file, and close its readers."""
+        """Evict the columns of a file and close its idle readers."""
         self.files.drop(file_id)
         with self._lock:
             if all(key[0] != file_id for key in self._columns):
@@ -165,16 +166,16 @@ class ColumnCache:
             self._bytes = self._new_bytes + sum(column.size_bytes for column in self._others)
 
     def newest(self, limit: int) -> list[CachedColumn]:
-        """Up to ``limit`` cached columns, the new ones first."""
+        """Return up to ``limit`` cached columns, most recently added first."""
         with self._lock:
             return list(itertools.islice(itertools.chain(reversed(self._new), reversed(self._others)), limit))
 
     def has_room(self) -> bool:
-        """Whether a quarter of the cache is free for the next queries."""
+        """Return True if more than a quarter of the cache is free."""
         return self._bytes * 4 < self._max_bytes * 3
 
     def stats(self) -> dict[str, int]:
-        """Size, number of columns, and how many row groups were found or missed."""
+        """Return the cache's size, its number of entries, and its hit and miss counts in row groups."""
         with self._lock:
             return {
                 "cache_bytes": self._bytes,
@@ -185,10 +186,10 @@ class ColumnCache:
 
 
 class OpenFiles:
-    """Pool of idle Parquet readers, each with its file open and its footer parsed; thread-safe.
+    """A thread-safe pool of idle Parquet readers, each with an open file and a parsed footer.
 
-    One thread at a time uses a reader: it takes it out and gives it back. Of more than ``max_files`` idle readers the
-    one that was idle longest is closed.
+    A thread takes a reader for exclusive use and then returns it. If there are more than ``max_files`` idle readers,
+    the least recently used reader is closed.
     """
 
     def __init__(self, max_files: int) -> None:
@@ -199,7 +200,7 @@ class OpenFiles:
         self._tickets = itertools.count()
 
     def take(self, file_id: int) -> Any | None:
-        """An idle reader of the file, which now belongs to the caller; None without any."""
+        """Remove an idle reader of the file from the pool and return it, or return None if there is none."""
         with self._lock:
             tickets = self._of_file.get(file_id)
             if not tickets:
@@ -210,7 +211,7 @@ class OpenFiles:
             return self._idle.pop(ticket)[1]
 
     def give(self, file_id: int, reader: Any) -> None:
-        """Return a reader to the pool."""
+        """Put a reader back into the pool, closing the oldest idle reader if the pool is full."""
         with self._lock:
             ticket = next(self._tickets)
             self._idle[ticket] = (file_id, reader)

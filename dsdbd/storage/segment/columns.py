@@ -1,4 +1,4 @@
-"""ColumnReader: decodes columns of one segment file, row group by row group, through the cache of the store."""
+"""Decodes the columns of a segment file by row group, using the store's column cache."""
 
 from __future__ import annotations
 
@@ -21,21 +21,24 @@ from dsdbd.storage.segment.format import NANOS, TIME
 SPAN_GROUPS = 16
 """Neighbouring row groups decoded in one call and cached as one array: a scan of them is a view, not a copy."""
 _FEW_RANGES = 32
-"""Up to so many ranges of rows are handled one by one, more all together."""
+"""Up to this many row ranges are processed in a Python loop. More ranges use vectorised operations."""
 
 
 def open_reader(path: Path, cache: ColumnCache, file_id: int) -> Any:
-    """A Parquet reader for this thread alone, which gives it to ``cache.files`` after use."""
+    """Return a Parquet reader for exclusive use. The caller should return it to ``cache.files`` afterwards."""
     # With pre-buffering, an idle reader would hold the compressed pages of its last read.
     return cache.files.take(file_id) or pq.ParquetFile(path, page_checksum_verification=True, pre_buffer=False)
 
 
 class ColumnReader:
-    """Reads the columns of a file. Damage raises CorruptData, or an error of Arrow.
+    """Reads the columns of one segment file. Corruption raises CorruptData or an Arrow error.
 
-    ``starts``: int64, the first row of each row group, and at the end the number of all rows; ``bounds``: the same as a
-    list. ``sizes_bytes``: int64, memory of each row group as columns. ``groups``, ``nanos``: ``row_groups`` and
-    ``nanos`` of SegmentFooter.
+    The ``groups`` and ``nanos`` arguments are ``SegmentFooter.row_groups`` and ``SegmentFooter.nanos``.
+
+    Attributes:
+        starts: The first row of each row group, followed by the total row count, as an int64 array.
+        bounds: ``starts`` as a Python list.
+        sizes_bytes: The decoded size of each row group, as an int64 array.
     """
 
     def __init__(
@@ -52,10 +55,10 @@ class ColumnReader:
         rows = self.bounds[-1]
         fitting_rows = rows * cache.piece_bytes // max(int(self.sizes_bytes.sum()), 1)
         self.piece_rows: int = max(fitting_rows, rows // max(len(groups), 1), 1)
-        """The rows that fit into a piece. Fewer rows than a row group has would be decoded repeatedly."""
+        """The number of rows per batch. This is at least one row group, which would otherwise be decoded repeatedly."""
 
     def groups_of(self, starts: Int64s, stops: Int64s) -> list[int]:
-        """Row groups that hold rows of the ranges, ascending."""
+        """Return the ascending indexes of the row groups that overlap the given row ranges."""
         if len(starts) <= _FEW_RANGES:
             groups: list[int] = []
             for start, stop in zip(starts.tolist(), stops.tolist(), strict=True):
@@ -70,11 +73,11 @@ class ColumnReader:
         return found
 
     def narrow(self, start: int, stop: int, min_ns: int, max_ns: int) -> tuple[int, int]:
-        """Cut a run of rows, of one series, to the row groups that may have some within inclusive times."""
+        """Trim a series' row range to the row groups that may overlap an inclusive time range."""
         first, last = bisect.bisect_right(self.bounds, start) - 1, bisect.bisect_left(self.bounds, stop) - 1
         if last - first < 2:
             return start, stop
-        # Only the groups between the first and the last one have no rows of other series.
+        # Only the inner row groups are known to contain no other series, so only their time bounds are usable.
         ends, begins = self._last_ns[first + 1 : last], self._first_ns[first + 1 : last]
         low, high = int(ends.searchsorted(min_ns)), int(begins.searchsorted(max_ns, side="right"))
         if begins[0] <= min_ns:
@@ -84,7 +87,7 @@ class ColumnReader:
         return start, max(stop, start + 1)
 
     def cached(self, name: str, groups: list[int]) -> list[CachedColumn]:
-        """A column of some row groups, ascending; decodes what the cache is missing."""
+        """Return the parts of a column for ascending row groups, decoding any that are not cached."""
         found = self._cache.get(self._id, name, groups)
         missing = [group for group in groups if group not in found]
         if missing:
@@ -95,9 +98,9 @@ class ColumnReader:
         return [part for part, _ in itertools.groupby(found[group] for group in groups)]
 
     def gather(self, parts: list[CachedColumn], starts: Int64s, stops: Int64s) -> Column | None:
-        """Rows of a column in ranges, given its ``cached`` parts; None without any row.
+        """Extract row ranges from the column parts returned by ``cached``, or return None if there are no rows.
 
-        A view where one range lies in row groups that were decoded together.
+        A single range within row groups that were decoded together is returned as a view.
         """
         if 1 < len(starts) <= _FEW_RANGES:
             return self._gather_few(parts, starts, stops)
@@ -117,9 +120,10 @@ class ColumnReader:
         return concat_columns(gathered) if gathered else None
 
     def _join(self, parts: list[CachedColumn], rows: int) -> list[CachedColumn]:
-        """Join the neighbouring parts of a span in the cache where most of their rows are read.
+        """Replace adjacent cached parts of a span with one array if at least half of their rows are being read.
 
-        Small queries decode a span part by part; to join them again in every large one would take longer than the rest.
+        Small queries decode a span in separate parts. Concatenating those parts for every large query would dominate
+        its run time.
         """
         first, stop = parts[0].first, parts[-1].stop
         if first // SPAN_GROUPS != (stop - 1) // SPAN_GROUPS or 2 * rows < self.bounds[stop] - self.bounds[first]:
@@ -129,7 +133,7 @@ class ColumnReader:
         return [joined]
 
     def _gather_few(self, parts: list[CachedColumn], starts: Int64s, stops: Int64s) -> Column:
-        """As ``gather``, range by range: for a few ranges that is quicker."""
+        """Extract row ranges one at a time, which is faster than the vectorised path for a few ranges."""
         bounds = self.bounds
         found: list[Column] = []
         at = 0
@@ -143,7 +147,7 @@ class ColumnReader:
         return concat_columns(found)
 
     def load_missing(self, groups: list[int], names: list[str]) -> None:
-        """Decode what the cache is missing; columns that miss the same row groups are decoded together."""
+        """Decode uncached row groups into the cache. Columns that need the same row groups are decoded together."""
         wanted: dict[tuple[int, ...], list[str]] = {}
         for name in names:
             missing = tuple(self._cache.missing(self._id, name, groups))
@@ -163,7 +167,7 @@ class ColumnReader:
         return parts
 
     def decode(self, names: list[str], groups: list[int]) -> dict[str, Column]:
-        """Decode columns of neighbouring row groups, past the cache; times are in nanoseconds."""
+        """Decode columns of consecutive row groups, bypassing the cache. Timestamps are in nanoseconds."""
         reader = open_reader(self._path, self._cache, self._id)
         stored = [*names, NANOS] if self._nanos and TIME in names else names
         table = reader.read_row_groups(groups, columns=stored, use_threads=len(names) > 1)
@@ -173,12 +177,12 @@ class ColumnReader:
         return {name: _times(table) if name == TIME else Column.from_arrow(table.column(name)) for name in names}
 
     def _spans(self, groups: list[int]) -> list[list[int]]:
-        """The row groups in spans of neighbours, each to be decoded in one call."""
+        """Split row group indexes into consecutive spans that are each decoded in one call."""
         spans: list[list[int]] = []
         size = 0
         for group in groups:
             size += int(self.sizes_bytes[group])
-            # Spans begin at multiples, so that different reads of the same rows share cached columns.
+            # Align spans to multiples of SPAN_GROUPS, so that different reads of the same rows share cache entries.
             if spans and spans[-1][-1] == group - 1 and group % SPAN_GROUPS and size <= self._cache.piece_bytes:
                 spans[-1].append(group)
             else:
@@ -188,7 +192,7 @@ class ColumnReader:
 
 
 def _times(table: Any) -> Column:
-    """The times in nanoseconds, whichever unit they are stored in."""
+    """Return the table's timestamps in nanoseconds, regardless of the stored unit."""
     stored = table.column(TIME)
     times = Column.from_arrow(stored.cast(pa.int64()))
     if stored.type.unit == "ns":

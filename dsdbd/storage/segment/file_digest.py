@@ -1,8 +1,8 @@
-"""Digests of a segment file: of its bytes, and of its rows.
+"""Digests of a segment's file contents and of its rows.
 
-Both together let another replica copy the file without reading a row: bytes with that digest are the file whose rows
-were digested. So the digest of the bytes is made when the file was just written, or before its pages are checked and
-read for the rows, and never of bytes that are only being sent.
+Together, the two digests let a replica copy a file without decoding any rows: if the file digest matches, the row
+digest applies too. The file digest is therefore computed only right after the file is written, or right before its
+pages are verified and read for the row digest. It is never computed from unverified bytes that are merely being sent.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ from dsdbd.model.digest import Grid, TimeRanges
 
 DIGEST_BYTES = 32
 PIECE_BYTES = 1 << 20
-"""Files are read, sent, received and written in pieces of this size."""
+"""The chunk size for reading, sending, receiving and writing segment files."""
 
 
 class FileDigest:
-    """Computes the digest of a file from its bytes: a BLAKE2b of the CRC-32s of its pieces of ``PIECE_BYTES``.
+    """Computes a file digest incrementally, as the BLAKE2b hash of the CRC-32 of each ``PIECE_BYTES`` chunk.
 
-    It finds damage by disks and networks, in half the time of a BLAKE2b of all bytes and a fifth of a SHA-256. The
-    content of the file is checked when it is read.
+    This detects disk and network corruption in half the time of a full BLAKE2b and a fifth of the time of SHA-256. The
+    file's content is validated separately when it is read.
     """
 
     def __init__(self) -> None:
@@ -32,7 +32,7 @@ class FileDigest:
         self._left_bytes = PIECE_BYTES
 
     def update(self, data: bytes | memoryview) -> None:
-        """Add the next bytes, in pieces of any size."""
+        """Add the next bytes of the file to the digest. ``data`` may have any length."""
         view = memoryview(data)
         while len(view) >= self._left_bytes:
             crc = zlib.crc32(view[: self._left_bytes], self._crc)
@@ -43,17 +43,19 @@ class FileDigest:
         self._left_bytes -= len(view)
 
     def digest(self) -> bytes:
-        """Digest of all bytes so far, and of their number."""
+        """Return the digest of the bytes added so far, which also covers their length."""
         last = self._whole.copy()
         last.update(self._crc.to_bytes(4, "little") + self._left_bytes.to_bytes(4, "little"))
         return last.digest()
 
 
 class BlockSums(NamedTuple):
-    """Digest of the rows of one block, and what it was ``made_of``: time ranges, and the tombstones that hide rows.
+    """The row digest of one block.
 
-    ``file_digest``: of the bytes, when the block is a segment and all its rows and fields are in the digest; else
-    empty.
+    Attributes:
+        made_of: The time ranges and tombstones for which the digest was computed.
+        file_digest: The digest of the file contents if the block is a segment whose rows and fields are all included in
+            ``grid``; otherwise empty.
     """
 
     made_of: tuple[TimeRanges, tuple[object, ...]]
@@ -62,7 +64,7 @@ class BlockSums(NamedTuple):
 
 
 class FileSums(NamedTuple):
-    """Digest of a segment's bytes, and that of all its rows for some time ranges."""
+    """A segment's file digest, together with the digest of all its rows for the given time ranges."""
 
     file_digest: bytes
     ranges: TimeRanges
@@ -70,7 +72,7 @@ class FileSums(NamedTuple):
 
 
 def digest_of_file(path: Path) -> bytes:
-    """Read a file and return its digest; empty where it cannot be read. Blocks."""
+    """Read a file and return its digest, or empty bytes if it is unreadable. This call blocks."""
     digest = FileDigest()
     piece = memoryview(bytearray(PIECE_BYTES))
     try:

@@ -1,4 +1,4 @@
-"""Names of segment files. A flush writes a new number; a merged segment has the range of numbers it replaces. Pure."""
+"""Segment file names. A flushed segment has a new number, and a compacted one has the number range of its inputs."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ _NAME = re.compile(r"([0-9]{8,})(?:-([0-9]{8,}))?\.parquet")
 
 
 def segment_name(low: int, high: int) -> str:
-    """File name of the segment with the numbers ``low`` to ``high``."""
+    """Return the file name of the segment that covers the numbers ``low`` to ``high``."""
     return f"{low:08d}.parquet" if low == high else f"{low:08d}-{high:08d}.parquet"
 
 
 def parse_segment_name(name: str) -> tuple[int, int] | None:
-    """Lowest and highest number of a segment file; None for any other file."""
+    """Return the lowest and highest number in a segment file name, or None if it is not a segment name."""
     match = _NAME.fullmatch(name)
     if match is None:
         return None
@@ -23,7 +23,10 @@ def parse_segment_name(name: str) -> tuple[int, int] | None:
 
 
 def superseded(ranges: Iterable[tuple[int, int]]) -> set[tuple[int, int]]:
-    """Ranges inside another one: a merge replaced these files, but a crash came before their removal."""
+    """Return the number ranges that lie within another range.
+
+    Such files were replaced by a compaction, but a crash prevented their removal.
+    """
     ordered = sorted(set(ranges), key=lambda item: (item[0], -item[1]))
     inside: set[tuple[int, int]] = set()
     reach = -1

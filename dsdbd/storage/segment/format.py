@@ -1,6 +1,6 @@
-"""Format of a segment file besides its columns: their names, the table of runs, the entry in the footer. Pure.
+"""The metadata of the segment file format: column names, the run table and the footer entry.
 
-docs/format/segment.md describes the file for its other readers.
+docs/format/segment.md documents the format for external readers.
 """
 
 from __future__ import annotations
@@ -23,24 +23,27 @@ from dsdbd.model.string_dictionary import StringDictionary
 from dsdbd.storage.settings import StoreSettings
 
 ROW_GROUP_ROWS = 16_384
-"""A row group ends at the first series that starts behind this many rows; a longer series has groups of its own."""
+"""Target rows per row group.
+
+A group ends at the next series boundary, and a very long series is split across groups.
+"""
 
 FORMAT = 3
 FIRST_FORMAT = 2
-"""Format of the first release, which reads no other; written while nodes of that release may get the files."""
+"""The only format that the first release can read. It is written while such nodes may receive the files."""
 METADATA_KEY = b"dsdb"
 TIME = "time"
 NANOS = "_ns"
-"""Nanoseconds beyond the microseconds of a time: Spark has no type for them, and DuckDB 1 cuts them off."""
+"""Column for the sub-microsecond part of a timestamp. Spark has no nanosecond type, and DuckDB 1 truncates it."""
 VERSION = "_version"
 _LENGTH, _FIRST, _LAST, _TAG = "length", "first", "last", "t:"
 
 
 class SegmentLayout(msgspec.Struct, frozen=True):
-    """How a new segment file stores and names its columns.
+    """The format version, column naming and row group size for a new segment file.
 
-    ``measurement_fields``: fields of all files of the measurement, which other programs read together with this one;
-    needed only where keys differ in capitals alone.
+    ``measurement_fields`` lists the fields in all of the measurement's files, which external tools read together. It
+    matters only if keys differ solely in case.
     """
 
     file_format: int = FORMAT
@@ -54,12 +57,12 @@ DEFAULT_LAYOUT = SegmentLayout()
 def column_names(
     tags: Sequence[str], fields: Sequence[str], measurement_fields: Collection[str] = ()
 ) -> tuple[dict[str, str], dict[str, str]]:
-    """Column of each tag and of each field; ``measurement_fields``: as in SegmentLayout.
+    """Return the Parquet column names for the tags and for the fields.
 
-    A column is named like its key, that of values of another type than the field's first ones like the field and the
-    type. Other readers take names without regard to case: where that would give one column
-    for another, all that share the name get a number, except a tag that shares it with fields only. The column's
-    metadata holds the key.
+    A column is normally named after its key. If a field has changed type, the additional column's name also includes
+    the type. External readers treat names as case-insensitive, so colliding names get a numeric suffix, except for a
+    tag that collides only with fields. The column's metadata stores the original key. See ``SegmentLayout`` for
+    ``measurement_fields``.
     """
     sharing = Counter(name.lower() for name in (TIME, NANOS, VERSION, *tags))
     every = [readable_key(key) for key in {*fields, *measurement_fields}]
@@ -77,7 +80,7 @@ def column_names(
 
 
 def _numbered(key: str, used: set[str]) -> str:
-    """A free name that follows from the key alone, so that all files agree: the number encodes the capitals."""
+    """Return an unused name whose suffix encodes the key's capitalization, so that all files choose the same."""
     number = 1 + sum(1 << at % 31 for at, letter in enumerate(key) if letter != letter.lower())
     while (name := f"{key}_{number}").lower() in used:
         number += 1
@@ -86,9 +89,10 @@ def _numbered(key: str, used: set[str]) -> str:
 
 
 def group_end(starts: Int64s, at: int, rows: int, *, final: bool) -> int | None:
-    """End of the row group that begins at row ``at``; None when that depends on rows that are still to come.
+    """Return the end of the row group that starts at row ``at``, or None if more rows are needed to decide.
 
-    ``starts``: first row of each run. ``rows``: how many rows there are so far, all of them when ``final``.
+    ``starts`` holds the first row of each run. ``rows`` is the number of rows so far, and ``final`` is True if no more
+    will follow.
     """
     behind = int(np.searchsorted(starts, at + ROW_GROUP_ROWS))
     if behind < len(starts) and int(starts[behind]) <= at + 2 * ROW_GROUP_ROWS:
@@ -99,7 +103,7 @@ def group_end(starts: Int64s, at: int, rows: int, *, final: bool) -> int | None:
 
 
 class RunTableLocation(msgspec.Struct, frozen=True):
-    """Place of the table of runs in the file."""
+    """The offset, size and checksum of the run table within a segment file."""
 
     offset: int
     size_bytes: int
@@ -107,11 +111,13 @@ class RunTableLocation(msgspec.Struct, frozen=True):
 
 
 class SegmentFooter(msgspec.Struct, frozen=True):
-    """Entry of DSDB in the footer of the Parquet file.
+    """DSDB's entry in the footer of a segment's Parquet file.
 
-    ``columns``: (name, role, key). ``row_groups``: (least time, greatest time, bytes when decoded).
-    ``unique``: no two rows have the same series and time. ``nanos``: some time is no whole number of
-    microseconds; the rest is in a column of its own.
+    Attributes:
+        columns: The name, role and key of each column.
+        row_groups: The minimum timestamp, maximum timestamp and decoded size in bytes of each row group.
+        unique: Whether every row has a distinct combination of series and timestamp.
+        nanos: Whether any timestamp has a sub-microsecond part, which is stored in a separate column.
     """
 
     format: int
@@ -130,7 +136,7 @@ def encode_footer(footer: msgspec.Struct) -> bytes:
 
 
 def checked_content(encoded: bytes) -> str:
-    """The footer as JSON, from the bytes of ``encode_footer``; raises CorruptData or ValueError for anything else."""
+    """Verify the output of ``encode_footer`` and return its JSON. Raises CorruptData or ValueError if invalid."""
     wrapped = json.loads(encoded)
     content: str = wrapped["about"]
     if not isinstance(content, str):
@@ -141,7 +147,7 @@ def checked_content(encoded: bytes) -> str:
 
 
 def decode_footer(encoded: bytes) -> SegmentFooter:
-    """Decode the footer of a segment; raises CorruptData or ValueError for anything else."""
+    """Decode the footer of a segment. Raises CorruptData or ValueError if the footer is invalid."""
     footer = decode_json(checked_content(encoded), SegmentFooter)
     if not FIRST_FORMAT <= footer.format <= FORMAT:
         raise CorruptData(f"it has format {footer.format}; this version reads {FIRST_FORMAT} and {FORMAT}")
@@ -149,7 +155,7 @@ def decode_footer(encoded: bytes) -> SegmentFooter:
 
 
 class RunTable(msgspec.Struct, frozen=True):
-    """The runs of a file: int64[r] rows, least and greatest time of each, and the tags of its series."""
+    """The series runs of a segment: each run's row count, minimum and maximum timestamp, and tags."""
 
     lengths: Int64s
     first_ns: Int64s
@@ -158,10 +164,10 @@ class RunTable(msgspec.Struct, frozen=True):
 
 
 def encode_runs(lengths: Int64s, first_ns: Int64s, last_ns: Int64s, tags: Mapping[str, pa.DictionaryArray]) -> bytes:
-    """Arrow IPC stream of the runs; ``tags``: dictionaries of large strings, null for a missing tag."""
+    """Encode a run table as an Arrow IPC stream. ``tags`` holds dictionary arrays, with null for absent tags."""
     arrays = [pa.array(lengths), pa.array(first_ns), pa.array(last_ns), *tags.values()]
     batch = pa.RecordBatch.from_arrays(arrays, names=[_LENGTH, _FIRST, _LAST, *(_TAG + key for key in tags)])
-    # Threads would take longer to start than so few arrays take.
+    # Starting threads would take longer than compressing so few arrays.
     options = pa.ipc.IpcWriteOptions(compression="zstd", use_threads=False)
     sink = pa.BufferOutputStream()
     with pa.ipc.new_stream(sink, batch.schema, options=options) as writer:
@@ -171,7 +177,7 @@ def encode_runs(lengths: Int64s, first_ns: Int64s, last_ns: Int64s, tags: Mappin
 
 
 def decode_runs(encoded: bytes) -> RunTable:
-    """Decode the table of ``encode_runs``; raises an error of Arrow for other bytes."""
+    """Decode the output of ``encode_runs``. Raises an Arrow error if the data is invalid."""
     with pa.ipc.open_stream(encoded, options=pa.ipc.IpcReadOptions(use_threads=False)) as reader:
         batch = reader.read_next_batch()
     columns = {name: batch.column(at) for at, name in enumerate(batch.schema.names)}
@@ -180,7 +186,10 @@ def decode_runs(encoded: bytes) -> RunTable:
 
 
 def decode_some_tags(encoded: bytes, keys: Collection[str]) -> tuple[int, dict[str, TagColumn]]:
-    """Return the number of runs and the given tags, without decompressing other columns. Raises as ``decode_runs``."""
+    """Return the number of runs and the given tag columns, without decompressing the other columns.
+
+    Raises an Arrow error if the data is invalid.
+    """
     schema = pa.ipc.open_stream(encoded).schema
     tags = {at: name.removeprefix(_TAG) for at, name in enumerate(schema.names) if name.startswith(_TAG)}
     wanted = [at for at, key in tags.items() if key in keys]

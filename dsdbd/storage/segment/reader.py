@@ -1,6 +1,7 @@
-"""Segment: one Parquet file of one measurement, open for reading as a block of sorted rows.
+"""Reads a segment, the Parquet file of one measurement, as a block of sorted rows.
 
-docs/format/segment.md describes the file for other programs. Damage raises CorruptData; the shard quarantines the file.
+docs/format/segment.md documents the format for external readers. Corruption raises CorruptData, and the shard then
+quarantines the file.
 """
 
 from __future__ import annotations
@@ -38,34 +39,37 @@ from dsdbd.storage.segment.format import (
 )
 
 _ASKED_BYTES = re.compile(r"\bsize (\d+)")
-"""The size in Arrow's message when it gets no memory."""
+"""Extracts the requested allocation size from Arrow's out-of-memory message."""
 _SANE_BYTES = 1 << 30
-"""No read of undamaged data needs more memory at once than this and four times its rows as columns."""
+"""An allocation larger than this plus four times the segment's decoded size indicates a corrupt length."""
 _T = TypeVar("_T")
 
 
 class HasFields(Protocol):
-    """Rows with fields of known types."""
+    """Protocol for a collection of rows whose field types are known."""
 
     @property
     def fields(self) -> Mapping[str, FieldType]:
-        """Fields that some row may have, with their types."""
+        """The types of the fields that the rows may contain, by field key."""
 
 
 class Segment:
-    """An open segment.
+    """An open segment file, which implements the ``Block`` interface.
 
-    ``low`` and ``high``: the range of file numbers it stands for. ``rows``, ``fields``, ``unique``: as of a Block.
-    ``tags``: tag keys that a series of it may have. ``run_series``: series number of each run of rows, None until the
-    shard has added the series of ``read_tags`` to its index. ``pins``: number of readers that may still read the file;
-    ``obsolete``: the file is to be removed when there is none; both are guarded by the shard's lock. ``modified_s``:
-    Unix time of its writing.
+    Attributes:
+        low: The first file number that the segment covers.
+        high: The last file number that the segment covers.
+        tags: The tag keys that may occur in the segment's series.
+        run_series: The series ID of each run, or None until the shard has indexed the result of ``read_tags``.
+        pins: The number of readers that may still access the file. Guarded by the shard's lock.
+        obsolete: Whether to delete the file once it is unpinned. Guarded by the shard's lock.
+        modified_s: The file's modification time in Unix seconds.
     """
 
     is_in_memory = False
 
     def __init__(self, path: Path, low: int, high: int, cache: ColumnCache | None = None) -> None:
-        """Read the footer. Raises CorruptData, OSError."""
+        """Open a segment and read its footer. Raises CorruptData or OSError."""
         self.path = path
         self.low = low
         self.high = high
@@ -86,10 +90,10 @@ class Segment:
             raise
 
     def _reading(self, work: Callable[[], _T]) -> _T:
-        """Run a read; errors of Arrow about malformed bytes, and unreadable pages of the disk, become CorruptData.
+        """Run a read, converting Arrow decoding errors and unreadable disk sectors to CorruptData.
 
-        Other errors stay OSError. Shortage of memory is no damage and so an OSError too, unless the footer was not read
-        yet, or so much memory was wanted that a length must be damaged.
+        Other OSErrors propagate unchanged. Running out of memory raises OSError, unless it happens while reading the
+        footer or the allocation is so large that a length must be corrupt.
         """
         try:
             return work()
@@ -151,25 +155,28 @@ class Segment:
 
     @property
     def file_id(self) -> int:
-        """Number of the segment in the column cache."""
+        """The ID under which the segment's columns are stored in the column cache."""
         return self._id
 
     def close(self) -> None:
-        """Drop the file's columns from the cache and close it; a later read opens it again, if it is still there."""
+        """Evict the segment's cached columns and close its file. A later read reopens the file if it still exists."""
         self._cache.drop(self._id)
 
     @property
     def memory_bytes(self) -> int:
-        """Memory of all rows as columns, about."""
+        """The approximate decoded size of all rows, in bytes."""
         return int(self._columns.sizes_bytes.sum())
 
     @property
     def group_bytes(self) -> int:
-        """Memory of the largest row group as columns."""
+        """The decoded size of the largest row group, in bytes."""
         return int(self._columns.sizes_bytes.max())
 
     def newest_version(self) -> int:
-        """Greatest version of a row, from the footer; the greatest possible where that has none. Raises CorruptData."""
+        """Return the highest row version from the footer statistics, or the int64 maximum if they are missing.
+
+        Raises CorruptData.
+        """
         if self._newest is None:
             self._newest = self._reading(self._newest_version)
         return self._newest
@@ -187,19 +194,19 @@ class Segment:
     # --- runs
 
     def read_tags(self) -> dict[str, TagColumn]:
-        """Tags of the series of each run, in row order. Raises CorruptData, OSError."""
+        """Return the tag columns of the run table, with one entry per run. Raises CorruptData or OSError."""
         return dict(self._reading(lambda: self._table(with_tags=True)).tags)
 
     def read_some_tags(self, keys: Collection[str]) -> tuple[int, dict[str, TagColumn]]:
-        """Return the number of runs and some of their tags, without caching them. Raises CorruptData, OSError."""
+        """Return the number of runs and the given tag columns, without caching. Raises CorruptData or OSError."""
         return self._reading(lambda: decode_some_tags(self._encoded_runs(), keys))
 
     def _table(self, *, with_tags: bool = False) -> RunTable:
-        """The table of runs; its tags are dropped once the series have numbers."""
+        """Return the run table, reading it if necessary. Its tags are discarded once the series are indexed."""
         known = self._run_table
         if known is None or (with_tags and len(known.tags) < len(self.tags)):
             known = self._read_table()
-            # The table comes last: other threads take it as the sign that the starts are set.
+            # Assign the table last: other threads treat it as the signal that ``_starts`` is set.
             self._starts = np.cumsum(known.lengths) - known.lengths
             self._run_table = known
         return known
@@ -220,27 +227,27 @@ class Segment:
         return table
 
     def number_series(self, numbers: Int64s) -> None:
-        """Set the series number of every run, in the order of ``read_tags``."""
+        """Set the series ID of every run, in the order of ``read_tags``."""
         table = self._reading(self._table)
         assert len(numbers) == len(table.lengths), "a number for every run"
         self.run_series = numbers
         self._run_table = RunTable(table.lengths, table.first_ns, table.last_ns, {})
 
     def runs(self) -> Runs:
-        """The runs; their series must have been numbered."""
+        """Return the segment's series runs. ``number_series`` must have been called."""
         assert self.run_series is not None, "the shard numbers the series first"
         table = self._reading(self._table)
         return Runs(self.run_series, self._starts, table.lengths, table.first_ns, table.last_ns)
 
     @property
     def run_starts(self) -> Int64s:
-        """First row of each run. Raises CorruptData, OSError."""
+        """The first row of each run. Access can raise CorruptData or OSError."""
         self._reading(self._table)
         return self._starts
 
     @property
     def portions(self) -> Int64s:
-        """First rows of the spans of row groups that are decoded together."""
+        """The first row of each span of row groups that is decoded as one array."""
         return self._columns.starts[:-1:SPAN_GROUPS]
 
     @property
@@ -251,30 +258,33 @@ class Segment:
     # --- rows
 
     def prepare(self, starts: Int64s, stops: Int64s, fields: Sequence[str]) -> None:
-        """Decode the columns that a scan of these ranges reads; versions only where two rows may be of one time.
+        """Prefetch the timestamps and fields of the row ranges, plus versions if the segment has duplicate rows.
 
-        Raises CorruptData, OSError.
+        Raises CorruptData or OSError.
         """
         names = [TIME, *(self._field_columns[key] for key in fields)] + ([] if self.unique else [VERSION])
         groups = self._columns.groups_of(starts, stops)
         self._reading(lambda: self._columns.load_missing(groups, names))
 
     def cache_column(self, column: str, first: int, stop: int) -> None:
-        """Decode row groups ``first`` to ``stop`` (exclusive) of a column, if there. Raises CorruptData, OSError."""
+        """Decode row groups ``first`` to ``stop`` (exclusive) of a column into the cache, if they exist.
+
+        Raises CorruptData or OSError.
+        """
         if column in (TIME, VERSION, *self._field_columns.values()) and 0 <= first < stop <= self.row_groups:
             self._reading(lambda: self._columns.load_missing(list(range(first, stop)), [column]))
 
     def times(self, starts: Int64s, stops: Int64s) -> Int64s:
-        """Times in nanoseconds, int64. Raises CorruptData, OSError."""
+        """Return the nanosecond timestamps of the row ranges. Raises CorruptData or OSError."""
         values: Int64s = self._rows_of(TIME, starts, stops).values
         return values
 
     def narrow(self, start: int, stop: int, min_ns: int, max_ns: int) -> tuple[int, int]:
-        """Cut the row range of one series to the row groups that may have rows within inclusive times."""
+        """Trim a series' row range to the row groups that may overlap an inclusive time range."""
         return self._columns.narrow(start, stop, min_ns, max_ns)
 
     def decoded(self, field: str | None, row: int) -> Decoded | None:
-        """Return the array of a field, or of the timestamps for None, that includes a row; None if it is not cached."""
+        """Return the cached array of ``field`` (timestamps if None) that contains ``row``, or None if not cached."""
         bounds = self._columns.bounds
         name = TIME if field is None else self._field_columns[field]
         part = self._cache.find(self._id, name, bisect_right(bounds, row) - 1)
@@ -289,16 +299,16 @@ class Segment:
             raise DamagedBlock(error.message, self) from error
 
     def versions(self, starts: Int64s, stops: Int64s) -> Int64s:
-        """Row versions, int64. Raises CorruptData, OSError."""
+        """Return the versions of the rows in the given ranges. Raises CorruptData or OSError."""
         values: Int64s = self._rows_of(VERSION, starts, stops).values
         return values
 
     def column(self, field: str, starts: Int64s, stops: Int64s) -> Column:
-        """Values of a field of ``fields``. Raises CorruptData, OSError."""
+        """Return the values of ``field``, which must be in ``fields``. Raises CorruptData or OSError."""
         return self._rows_of(self._field_columns[field], starts, stops)
 
     def _rows_of(self, name: str, starts: Int64s, stops: Int64s) -> Column:
-        """Rows of a column; a view where one range lies in row groups that were decoded together."""
+        """Read row ranges of a column. A single range within one decoded span is returned as a view."""
         if len(starts) != 1:
             nonempty = stops > starts
             starts, stops = coalesce(starts[nonempty], stops[nonempty])
@@ -313,17 +323,17 @@ class Segment:
         missing = Column.missing(self.fields[key], 0)
         return Column(missing.type, missing.values)
 
-    # --- reading from front to back
+    # --- sequential reading
 
     @property
     def row_groups(self) -> int:
-        """Number of row groups."""
+        """The number of Parquet row groups in the segment."""
         return len(self._columns.sizes_bytes)
 
     def read_group(self, group: int, run_series: Int64s) -> Rows:
-        """All rows of a row group, past the cache; ``run_series``: series number, or rank, of each run.
+        """Read all rows of a row group, bypassing the cache. Raises CorruptData or OSError.
 
-        Raises CorruptData, OSError.
+        ``run_series`` holds the series ID or rank to use for each run.
         """
         low, high = self._columns.bounds[group], self._columns.bounds[group + 1]
         table = self._reading(self._table)
@@ -342,7 +352,7 @@ class Segment:
 
 
 def schema_of(segments: Sequence[HasFields]) -> Mapping[str, FieldType]:
-    """Fields of several segments with their types; where types differ, that of the first segment."""
+    """Return the union of the segments' fields. If types conflict, the earliest segment's type wins."""
     types: dict[str, FieldType] = {}
     for segment in segments:
         for key, field_type in segment.fields.items():

@@ -1,10 +1,10 @@
-"""Format of a shared segment: one file for the values of many small measurements of a shard. Pure.
+"""The format of a shared segment, which stores the values of many small measurements of a shard.
 
-It is a Parquet file with a row for each value. The rows of a measurement stand together, in it those of a field, in it
-those of a series, by time. docs/format/segment.md describes the file for its other readers.
+A shared segment is a Parquet file with one row per value, ordered by measurement, field, series and time.
+docs/format/segment.md documents the format for external readers.
 
-What is said about the values of a file is arrays too, so that a file of ten thousand measurements is opened without a
-Python object for each.
+The metadata is also stored as arrays, so a file with ten thousand measurements can be opened without creating a Python
+object for each.
 """
 
 from __future__ import annotations
@@ -27,19 +27,25 @@ from dsdbd.storage.segment.format import RunTableLocation, checked_content
 FIRST_SHARED_FORMAT = 1
 SHARED_FORMAT = 2
 SHARED_KEY = b"dsdb.shared"
-"""Name of the entry in the footer of the Parquet file."""
+"""The key of DSDB's entry in the Parquet footer of a shared segment."""
 _ENTRY = SHARED_KEY + b"\x18"
-"""Thrift has the length of the content after it, seven bits in a byte."""
+"""The key and the Thrift field header of its value. The value's length follows as a varint."""
 _SIZE_BYTES = 4
 _DIGEST_BYTES = 16
 
 
 class ColumnNames(NamedTuple):
-    """Names of the columns of a file; a column is the values of one field of one series. Arrays are int64.
+    """The names of the columns in a shared segment. A column holds the values of one field of one series.
 
-    ``measurements``, ``fields``, ``series``: texts, each in the order in which the rows have them first.
-    ``field_measurement``, ``field_type``: for each field, places in ``measurements`` and in ``TYPES``.
-    ``series_measurement``: for each series. ``column_field``, ``column_series``: for each column.
+    ``measurements``, ``fields`` and ``series`` list names in order of first appearance in the file. The other
+    attributes are int64 index arrays.
+
+    Attributes:
+        field_measurement: For each field, an index into ``measurements``.
+        field_type: For each field, an index into ``TYPES``.
+        series_measurement: For each series, an index into ``measurements``.
+        column_field: For each column, an index into ``fields``.
+        column_series: For each column, an index into ``series``.
     """
 
     measurements: list[str]
@@ -52,7 +58,7 @@ class ColumnNames(NamedTuple):
     column_series: Int64s
 
     def check(self) -> None:
-        """Raise CorruptData where a place is none."""
+        """Raise CorruptData if an index is out of range or the array lengths are inconsistent."""
         for places, found in (
             (self.field_measurement, self.measurements),
             (self.field_type, TYPES),
@@ -69,7 +75,7 @@ class ColumnNames(NamedTuple):
 
 
 class ColumnBounds(NamedTuple):
-    """For each column its number of values, least and greatest time, and greatest version. All int64."""
+    """The value count, minimum and maximum timestamp, and highest version of each column, as int64 arrays."""
 
     lengths: Int64s
     first_ns: Int64s
@@ -78,7 +84,7 @@ class ColumnBounds(NamedTuple):
 
 
 class SharedFooter(msgspec.Struct, frozen=True):
-    """Entry of DSDB in the footer. ``measurements``: place of the table of columns in the file."""
+    """DSDB's footer entry in a shared segment. ``measurements`` is the location of the column table."""
 
     format: int
     values: int
@@ -86,7 +92,7 @@ class SharedFooter(msgspec.Struct, frozen=True):
 
 
 class _Names(msgspec.Struct, frozen=True, array_like=True):
-    """``places``: the arrays of ColumnNames in their order, int32, little-endian."""
+    """The serialized form of ``ColumnNames``. ``places`` holds its index arrays as little-endian int32."""
 
     measurements: list[str]
     fields: list[str]
@@ -95,14 +101,14 @@ class _Names(msgspec.Struct, frozen=True, array_like=True):
 
 
 class _Table(msgspec.Struct, frozen=True, array_like=True):
-    """``names``: MessagePack of _Names, compressed; ``bounds``: the arrays of ColumnBounds, compressed."""
+    """The serialized column table: compressed MessagePack ``_Names`` and the compressed ``ColumnBounds`` arrays."""
 
     names: bytes
     bounds: bytes
 
 
 def encode_columns(names: ColumnNames, bounds: ColumnBounds) -> bytes:
-    """Encode the table of columns."""
+    """Encode the column table of a shared segment."""
     texts, places = names[:3], [array.astype("<i4").tobytes() for array in names[3:]]
     packed = msgspec.msgpack.encode(_Names(*texts, places))
     numbers = np.stack(bounds).astype("<i8").tobytes()
@@ -110,9 +116,10 @@ def encode_columns(names: ColumnNames, bounds: ColumnBounds) -> bytes:
 
 
 class ColumnTable:
-    """The table of columns of a file. Everything may raise an error of zlib or msgspec, CorruptData or ValueError.
+    """The column table of a shared segment. Decoding may raise CorruptData, ValueError, or a zlib or msgspec error.
 
-    ``digest``: of the names. Files of neighbouring weeks often have the same names, which need be read once only.
+    ``digest`` is a hash of the column names. Files of consecutive shards often have identical names, which then need to
+    be decoded only once.
     """
 
     def __init__(self, encoded: bytes, file_format: int) -> None:
@@ -128,7 +135,7 @@ class ColumnTable:
             self.bounds = ColumnBounds(*np.frombuffer(zlib.decompress(table.bounds), "<i8").reshape(4, -1))
 
     def names(self) -> ColumnNames:
-        """Decode the names."""
+        """Decode and validate the column names."""
         if self._first is not None:
             names = _first_names(self._first)
         else:
@@ -142,9 +149,9 @@ class ColumnTable:
 
 
 def find_shared_footer(end: bytes) -> bytes | None:
-    """The entry of DSDB in the last bytes of a file, None where it must be looked up in the decoded footer.
+    """Find DSDB's footer entry in the last bytes of a file, or return None if a full footer parse is needed.
 
-    To decode the whole footer takes longer than all else that opening a file needs.
+    Parsing the whole Parquet footer would dominate the cost of opening the file.
     """
     at = end.rfind(_ENTRY) + len(_ENTRY)
     size = shift = 0
@@ -157,7 +164,7 @@ def find_shared_footer(end: bytes) -> bytes | None:
 
 
 def decode_shared_footer(encoded: bytes) -> SharedFooter:
-    """Decode the footer of a shared segment; raises CorruptData or ValueError for anything else."""
+    """Decode the footer of a shared segment. Raises CorruptData or ValueError if the footer is invalid."""
     footer = decode_json(checked_content(encoded), SharedFooter)
     if not FIRST_SHARED_FORMAT <= footer.format <= SHARED_FORMAT:
         raise CorruptData(
@@ -170,7 +177,7 @@ def decode_shared_footer(encoded: bytes) -> SharedFooter:
 
 
 class _FirstField(msgspec.Struct, frozen=True, array_like=True):
-    """Values of one field, by series: positions in the measurement's ``series``, and how many each has."""
+    """A field in format 1: the indexes of its series within the measurement, and the value count of each."""
 
     key: str
     type: str
@@ -179,7 +186,7 @@ class _FirstField(msgspec.Struct, frozen=True, array_like=True):
 
 
 class _FirstMeasurement(msgspec.Struct, frozen=True, array_like=True):
-    """One measurement: its series keys, its fields in the order of the rows, and bounds of the rows."""
+    """A measurement in format 1: its series keys, its fields in row order, and its time and version bounds."""
 
     name: str
     series: list[bytes]

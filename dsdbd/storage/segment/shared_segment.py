@@ -1,4 +1,4 @@
-"""SharedSegment: a file with the values of many small measurements of a shard."""
+"""Reads and writes shared segments, which store the values of many small measurements of a shard."""
 
 from __future__ import annotations
 
@@ -39,9 +39,9 @@ from dsdbd.storage.segment.writer import COMPRESSION
 from dsdbd.system import durable_files
 
 GROUP_ROWS = 131_072
-"""Rows of a row group: to read one measurement decodes so many at least."""
+"""Rows per row group. Reading a single measurement decodes at least one whole row group."""
 _END_BYTES = 65_536
-"""Read at once when a file is opened: mostly the table of columns, too."""
+"""Bytes read from the end of a file when it is opened. This usually includes the column table."""
 _TEXT = pa.dictionary(pa.int32(), pa.string())
 _SCHEMA = pa.schema(
     [
@@ -63,15 +63,15 @@ _ENCODINGS = {
 }
 _TEXT_COLUMNS = ["measurement", "series", "field", FieldType.STRING.value]
 _CACHED = (TIME, VERSION, "words", "texts")
-"""Names in the cache of the arrays of a ValueTable."""
+"""The column cache names of a ``ValueTable``'s arrays."""
 _T = TypeVar("_T")
 
 
 def write_shared_segment(path: Path, portions: Iterable[ValueTable], name: Callable[[Int64s], ColumnNames]) -> None:
-    """Write values, portion after portion in the order of the file, so that few are in memory. Durable on return.
+    """Write a shared segment from batches in file order, holding only one batch in memory at a time.
 
-    ``name`` gives the names of columns that are in that order. Raises OSError, and what making the portions raises;
-    then no file is left.
+    ``name`` returns the names for column IDs in file order. The file is durable on return. If an OSError occurs or
+    ``portions`` raises, the exception propagates and no file is left behind.
     """
     columns, bounds, count = [np.empty(0, np.int64)], [ColumnBounds(*np.empty((4, 0), np.int64))], 0
     with durable_files.replacing(path) as temporary, pa.OSFile(str(temporary), "wb") as sink:
@@ -83,7 +83,7 @@ def write_shared_segment(path: Path, portions: Iterable[ValueTable], name: Calla
                     columns.append(values.column[starts])
                     bounds.append(_write_portion(writer, name(columns[-1]), values, starts))
                     count += len(values)
-            # Readers of Parquet follow the offsets in the footer and never see what lies between pages and footer.
+            # Parquet readers follow the offsets in the footer, so they ignore data between the pages and the footer.
             all_bounds = ColumnBounds(*map(np.concatenate, zip(*bounds, strict=True)))
             encoded = encode_columns(name(np.concatenate(columns)), all_bounds)
             at = RunTableLocation(sink.tell(), len(encoded), zlib.crc32(encoded))
@@ -92,7 +92,7 @@ def write_shared_segment(path: Path, portions: Iterable[ValueTable], name: Calla
 
 
 def _write_portion(writer: Any, names: ColumnNames, values: ValueTable, starts: Int64s) -> ColumnBounds:
-    """Write row groups; ``starts``: first value of each column, which is one of ``names``."""
+    """Write a batch as row groups and return its column bounds. ``starts`` holds each column's first value."""
     stops = np.append(starts[1:], len(values))
     for start in range(0, len(values), GROUP_ROWS):
         stop = min(start + GROUP_ROWS, len(values))
@@ -104,12 +104,12 @@ def _write_portion(writer: Any, names: ColumnNames, values: ValueTable, starts: 
 
 
 def _columns_between(starts: Int64s, start: int, stop: int) -> tuple[int, int]:
-    """The columns, from the first to behind the last, that have rows of a range."""
+    """Return the half-open index range of the columns that overlap rows ``start`` to ``stop``."""
     return int(starts.searchsorted(start, "right")) - 1, int(starts.searchsorted(stop))
 
 
 def _row_group(names: ColumnNames, places: Int64s, counts: Int64s, values: ValueTable) -> Any:
-    """Values as rows; ``places``: of their columns, each of which has so many ``counts``."""
+    """Build the Arrow table of a row group. ``places`` indexes its columns, and ``counts`` holds their sizes."""
     fields, series = names.column_field[places], names.column_series[places]
     kinds = np.repeat(names.field_type[fields], counts)
     columns = [
@@ -131,7 +131,7 @@ def _texts(names: Sequence[str | bytes], places: Int64s, counts: Int64s) -> Any:
 
 
 def _of_type(values: ValueTable, kind: FieldType, mine: Bools) -> Any:
-    """The values of one type, null in the rows of all others."""
+    """Return an Arrow array of the values of one type, with nulls in the rows of other types."""
     if not mine.any():
         return pa.nulls(len(values), ARROW_TYPES[kind])
     others = None if mine.all() else ~mine
@@ -142,17 +142,23 @@ def _of_type(values: ValueTable, kind: FieldType, mine: Bools) -> Any:
 
 
 class SharedSegment:
-    """An open shared segment. Every method may raise CorruptData and OSError.
+    """An open shared segment. Every method may raise CorruptData or OSError.
 
-    ``low``, ``high``: the range of file numbers it stands for. ``values``: number of its values. ``bounds``: of its
-    columns. ``pins``: number of those who copy the file; ``obsolete``: it is to be removed when there is none; both are
-    guarded by the shard's lock. ``modified_s``: Unix time of its writing.
+    ``number_columns`` must be called before any values are read.
 
-    ``number_columns`` must be called before anything is read: ``columns`` are their numbers, as in ValueTable.
+    Attributes:
+        low: The first file number that the segment covers.
+        high: The last file number that the segment covers.
+        values: The number of values in the file.
+        columns: The column IDs, encoded as in ``ValueTable``.
+        bounds: The size, time range and highest version of each column.
+        pins: The number of transfers that are copying the file. Guarded by the shard's lock.
+        obsolete: Whether to delete the file once it is unpinned. Guarded by the shard's lock.
+        modified_s: The file's modification time in Unix seconds.
     """
 
     def __init__(self, path: Path, low: int, high: int, cache: ColumnCache | None = None) -> None:
-        """Read the table of columns; ``group_starts`` reads the footer of Parquet, which takes longer."""
+        """Open the file and read its column table. The slower Parquet footer is read later by ``group_starts``."""
         self.path = path
         self.low = low
         self.high = high
@@ -202,7 +208,7 @@ class SharedSegment:
         self.size_bytes, self.modified_s = stat.st_size, stat.st_mtime
 
     def group_starts(self) -> Int64s:
-        """The first row of each row group, and the one behind the last; the first call proves the footer readable."""
+        """Return the first row of each row group, followed by the row count. The first call validates the footer."""
         if self._group_starts is None:
             check_may_read()
             self._group_starts = self._reading(self._read_group_starts)
@@ -216,13 +222,13 @@ class SharedSegment:
         return starts
 
     def close(self) -> None:
-        """Drop its columns from the cache."""
+        """Evict the segment's columns from the cache."""
         self._cache.drop(self._id)
 
     # --- columns
 
     def number_columns(self, number: Callable[[ColumnTable], FileColumns]) -> None:
-        """Set the numbers of the columns; their names are kept no longer."""
+        """Resolve the column names to IDs using ``number``, and discard the names."""
         if self._table is not None:
             table = self._table
             self._places = self._reading(lambda: number(table))
@@ -231,25 +237,25 @@ class SharedSegment:
 
     @property
     def series(self) -> Int64s:
-        """For each column the number of its series."""
+        """The series ID of each column."""
         return series_of(self.columns)
 
     def columns_of(self, field: int) -> slice | None:
-        """Places of the columns of a field; None where the file has none."""
+        """Return the index range of a field's columns, or None if the file does not contain the field."""
         at = int(self.fields.searchsorted(field))
         if at == len(self.fields) or int(self.fields[at]) != field:
             return None
         return slice(int(self._places.starts[at]), int(self._places.stops[at]))
 
     def times_of(self, columns: slice) -> tuple[int, int]:
-        """The first and the last time of neighbouring columns, at least one."""
+        """Return the minimum and maximum timestamp of a non-empty range of columns."""
         first, last = self.bounds.first_ns, self.bounds.last_ns
         if columns.stop - columns.start == 1:
             return int(first[columns.start]), int(last[columns.start])
         return int(first[columns].min()), int(last[columns].max())
 
     def bounds_of(self, fields: Int64s) -> Int64s:
-        """int64[n, 2]: the first row of each field and the one behind its last; twice 0 where the file has none."""
+        """Return the half-open row range of each field as int64[n, 2], with (0, 0) for an absent field."""
         found: Int64s = np.zeros((len(fields), 2), np.int64)
         if len(self.fields):
             at = np.minimum(self.fields.searchsorted(fields), len(self.fields) - 1)
@@ -261,7 +267,7 @@ class SharedSegment:
     # --- values
 
     def read(self, start: int = 0, stop: int | None = None, *, keep: bool = True) -> ValueTable:
-        """Neighbouring values in the order of the file, all without bounds; ``keep``: in the cache."""
+        """Read values ``start`` to ``stop`` (all by default) in file order, caching them if ``keep`` is True."""
         stop = self.values if stop is None else stop
         if start >= stop:
             return ValueTable.empty()
@@ -292,18 +298,18 @@ class SharedSegment:
         return found if is_all else found.take(expand(*(bounds - low).T))
 
     def verify(self) -> None:
-        """Decode every row group, one at a time."""
+        """Check the file for corruption by decoding every row group, one at a time."""
         for start, stop in itertools.pairwise(self.group_starts().tolist()):
             self.read(start, stop, keep=False)
 
     def _column_of(self, start: int, stop: int) -> Int64s:
-        """The column of each value of a range."""
+        """Return the column ID of each value in a row range."""
         first, last = _columns_between(self.starts, start, stop)
         counts = np.minimum(self.starts[first + 1 : last + 1], stop) - np.maximum(self.starts[first:last], start)
         return np.repeat(self.columns[first:last], counts)
 
     def _groups(self, first: int, last: int, *, keep: bool) -> Iterator[Sequence[Any]]:
-        """Times, versions, words and texts of some row groups."""
+        """Yield the timestamp, version, value and string arrays of each row group from ``first`` up to ``last``."""
         wanted = list(range(first, last))
         cached = [self._cache.get(self._id, name, wanted) for name in _CACHED]
         missing = [group for group in wanted if any(group not in found for found in cached)]

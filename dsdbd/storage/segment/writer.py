@@ -1,4 +1,4 @@
-"""SegmentWriter: writes one segment file from sorted rows, row group by row group."""
+"""Writes a segment file from sorted rows, one row group at a time."""
 
 from __future__ import annotations
 
@@ -44,16 +44,16 @@ _ENCODINGS = {
     FieldType.BOOLEAN: ("PLAIN",),
     FieldType.STRING: (_DICTIONARY,),
 }
-"""The first is right for most columns and quick to write; which is smallest depends on the values."""
+"""Candidate encodings by type. The first is the fast default; the most compact depends on the values."""
 _TRIAL_ROWS = 16_384
 COMPRESSION: dict[str, Any] = {"version": "2.6", "compression": "zstd", "write_page_checksum": True}
 
 
 def write_segment(path: Path, series: SeriesSet, rows: Rows, layout: SegmentLayout = DEFAULT_LAYOUT) -> Int64s:
-    """Write a segment of sorted rows (at least one).
+    """Write a non-empty batch of sorted rows as a segment, and return the series position of each run.
 
-    ``rows.series`` are positions in ``series``, which is in key order. Returns the position of each run. Durable on
-    return; raises OSError, and then no file is left.
+    ``series`` must be in key order, and ``rows.series`` must contain positions in it. The file is durable on return. If
+    OSError is raised, no file is left behind.
     """
     nullable = {key for key, column in rows.fields.items() if column.valid is not None}
     types = {key: column.type for key, column in rows.fields.items()}
@@ -66,16 +66,21 @@ def write_segment(path: Path, series: SeriesSet, rows: Rows, layout: SegmentLayo
 
 
 def unthrottled(size_bytes: int) -> None:
-    """Does not wait: the segment is written as fast as the disk takes it."""
+    """Do nothing. This is the throttle callback for writing at full speed."""
 
 
 class SegmentWriter:
-    """Writes the rows of one segment as they come; keeps those of the row group that is not yet full.
+    """Streams rows into a segment file, buffering only the current row group.
 
-    ``series``: the series of the file in key order. ``types``: its fields. ``nullable``: those that some row may not
-    have. ``thorough``: find out on the first rows which encodings are smallest. ``rest`` is called with the decoded
-    bytes of each row group, and may wait. Every method may raise OSError; leaving the ``with`` block closes the file,
-    ``finish`` completes it. ``rows``: number of rows appended so far.
+    Call ``finish`` to complete the file; leaving the ``with`` block only closes it. ``rows`` counts the rows appended
+    so far. Every method may raise OSError.
+
+    Args:
+        series: The series of the file, in key order.
+        types: The fields of the file and their types.
+        nullable: The fields that may be null in some rows.
+        thorough: Whether to test encodings on the first rows and choose the most compact.
+        rest: Called with the decoded size of each row group; may sleep to limit the write rate.
     """
 
     def __init__(
@@ -143,7 +148,7 @@ class SegmentWriter:
     # --- rows
 
     def append(self, rows: Rows) -> None:
-        """Append rows that sort behind all earlier ones; fields may be missing. Writes the row groups that are full."""
+        """Append rows that sort after all previous rows, and write any full row groups. Fields may be absent."""
         if not len(rows):
             return
         self.rows += len(rows)
@@ -154,21 +159,21 @@ class SegmentWriter:
         self._write_groups(final=False)
 
     def finish(self) -> Int64s:
-        """Write the last row group, the table of runs and the footer; there must have been a row.
+        """Write the last row group, the run table and the footer. At least one row must have been appended.
 
-        Returns the series of each run, as positions in the set.
+        Returns the position in ``series`` of each run's series.
         """
         self._write_groups(final=True)
         assert self._writer is not None, "a segment has rows"
         series, tag_keys, runs = self._encode_runs()
-        # Readers of Parquet follow the offsets in the footer and never see what lies between pages and footer.
+        # Parquet readers follow the offsets in the footer, so they ignore data between the pages and the footer.
         at = RunTableLocation(self._sink.tell(), len(runs), zlib.crc32(runs))
         self._sink.write(runs)
         columns = [
             (column.name, column.metadata[b"dsdb.role"].decode(), column.metadata[b"dsdb.key"].decode())
             for column in self._schema
         ]
-        # The schema was fixed before deleted rows were left out. The footer lists only the columns that have values.
+        # The schema was fixed before deleted rows were filtered out. The footer lists only columns that have values.
         empty = {("field", key) for key in self._without_values} | {
             ("tag", key) for key in self._tags.keys() - tag_keys
         }
@@ -188,9 +193,9 @@ class SegmentWriter:
         self._last = int(rows.series[-1]), int(rows.time_ns[-1])
 
     def _encode_runs(self) -> tuple[Int64s, list[str], bytes]:
-        """Return the series of each run, the tag keys that these series have, and the encoded table of runs."""
+        """Return the series of each run, the tag keys used by those series, and the encoded run table."""
         series, lengths, first_ns, last_ns = (np.concatenate(parts) for parts in zip(*self._runs, strict=True))
-        # A series that was appended in pieces is one run.
+        # A series that spans several appended batches forms a single run.
         starts = series_starts(series)
         ends = np.append(starts[1:], len(series)) - 1
         tags = {key: texts.array(series[starts], large=True) for key, texts in self._tags.items()}
@@ -216,7 +221,7 @@ class SegmentWriter:
         self._pending = rows.slice(at, len(rows)) if at < len(rows) else None
 
     def _bounded_by_bytes(self, rows: Rows, at: int, end: int) -> int:
-        """An earlier end where rows are so wide that many such row groups would not fit into memory."""
+        """Return ``end``, reduced if necessary to keep a row group of wide rows within the byte limit."""
         end = min(end, at + max(1, self._group_bytes // (8 * (len(self._types) + 2))))
         texts = [column.values for column in rows.fields.values() if column.type is FieldType.STRING]
         while end - at > 1 and sum(values.slice(at, end - at).nbytes for values in texts) > self._group_bytes:
@@ -242,7 +247,7 @@ class SegmentWriter:
         self._rest(size_bytes)
 
     def _time_arrays(self, time_ns: Int64s) -> list[Any]:
-        """Columns of the times: since the second format microseconds, and the nanoseconds beyond them."""
+        """Return the timestamp columns: nanoseconds in the first format, otherwise microseconds plus a remainder."""
         if self._format == FIRST_FORMAT:
             return [pa.Array.from_buffers(_FIRST_TIME_TYPE, len(time_ns), [None, pa.py_buffer(_flat(time_ns))])]
         rest = (time_ns % 1000).astype(np.int32)
@@ -256,14 +261,14 @@ class SegmentWriter:
         dictionary = [*self._tag_columns.values(), *(name for name, one in chosen.items() if one == _DICTIONARY)]
         encodings = {name: one for name, one in chosen.items() if one != _DICTIONARY}
         encodings |= {name: "DELTA_BINARY_PACKED" for name in (TIME, NANOS, VERSION) if name in table.column_names}
-        # The least and greatest tags of row groups serve other programs, and take a tenth of the time of a flush. What
-        # was just flushed is soon merged.
+        # Min/max statistics for tags help only external readers and cost a tenth of the flush time. Skip them in
+        # flushed files, which are compacted soon anyway.
         measured = self._thorough or [name for name in table.column_names if name not in self._tag_columns.values()]
         return {"use_dictionary": dictionary or False, "column_encoding": encodings, "write_statistics": measured}
 
 
 def _smallest_encodings(table: Any, types: Mapping[str, FieldType], names: Mapping[str, str]) -> dict[str, str]:
-    """The smallest encoding of each column that has a choice, found by writing its first rows."""
+    """Return the most compact encoding for each column that has alternatives, by test-encoding its first rows."""
     best: dict[str, tuple[int, str]] = {}
     for turn in range(max(map(len, _ENCODINGS.values()))):
         tried = {names[key]: _ENCODINGS[one][turn] for key, one in types.items() if turn < len(_ENCODINGS[one]) > 1}
