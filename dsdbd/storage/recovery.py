@@ -98,9 +98,9 @@ def replay_log(
             if now_s - reported_s > _PROGRESS_S:
                 reported_s = now_s
                 done = (begins[record.position[0]] + record.position[1]) / max(total_bytes, 1)
-                progress(f"replaying the log, {done:.0%} done, {rows} rows")
-    skipped = f"; {starts.skipped} records were in files" if starts.skipped else ""
-    progress(f"log replayed, {rows} rows from {total_bytes >> 20} MB{skipped}")
+                progress(f"replaying the WAL, {done:.0%} done, {rows} rows")
+    skipped = f"; skipped {starts.skipped} records that were already flushed" if starts.skipped else ""
+    progress(f"WAL replayed, {rows} rows from {total_bytes >> 20} MB{skipped}")
     return Replayed(max(begins, default=0), rows, starts.skipped)
 
 
@@ -182,7 +182,7 @@ def _apply(
         sequence, at = record.position
         shard.insert(content, sequence, time.monotonic(), at + 1)
     except DSDBError as error:
-        report(f"a record of shard {record.key.shard_id} in log file {record.position[0]} is left out: {error.message}")
+        report(f"skipped a record of shard {record.key.shard_id} in WAL file {record.position[0]}: {error.message}")
         return 0
     return count_rows(content.points)
 

@@ -90,14 +90,17 @@ def scan_shards(states: Sequence[ShardState], request: ScanRequest) -> Iterator[
             of.state.quarantine(of.measurement, error)
             if given:
                 raise ShardUnavailable(
-                    f"{error.message}; it was found while shard {of.state.shard_id} was read; read again"
+                    f"{error.message}; the corruption was detected while reading shard {of.state.shard_id}; retry "
+                    "the query"
                 ) from error
         except FileNotFoundError as error:
             removed = [one.state.shard_id for one in pinned if one.state.dropped]
             if not removed:
                 raise
             if given and len(pinned) > 1:
-                raise ShardUnavailable(f"shard {removed[0]} was removed while it was read; read again") from error
+                raise ShardUnavailable(
+                    f"shard {removed[0]} was removed while it was being read; retry the query"
+                ) from error
             if given:
                 return
         finally:

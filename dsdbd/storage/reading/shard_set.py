@@ -339,7 +339,7 @@ class ShardSet:
 
     def _cache_rows(self, entry: CachedMeasurement, measurement: str) -> None:
         """Load all rows of a measurement into its cache entry if it is small and no field has several types."""
-        assert self._cache is not None, "the entry is of a cache"
+        assert self._cache is not None, "a cache entry requires a cache"
         if entry.is_too_large or not self._is_small(measurement, self._cache.max_entry_bytes):
             return
         tables, spans = self._parts(measurement)
@@ -365,7 +365,7 @@ class ShardSet:
             self._keep(entry, MemoryBlock.from_unsorted(concat_rows(found, fields)))
 
     def _keep(self, entry: CachedMeasurement, block: MemoryBlock) -> None:
-        assert self._cache is not None, "the entry is of a cache"
+        assert self._cache is not None, "a cache entry requires a cache"
         self._cache.keep_rows(entry, ScanSource(block, RunLookup(block.runs())), block.size_bytes)
 
 

@@ -140,9 +140,9 @@ def checked_content(encoded: bytes) -> str:
     wrapped = json.loads(encoded)
     content: str = wrapped["about"]
     if not isinstance(content, str):
-        raise CorruptData(f"its format is not {FIRST_FORMAT} or {FORMAT}, which this version reads")
+        raise CorruptData(f"unsupported file format; this version reads formats {FIRST_FORMAT} and {FORMAT}")
     if zlib.crc32(content.encode()) != wrapped["crc32"]:
-        raise CorruptData("its footer fails its check")
+        raise CorruptData("checksum mismatch in the footer")
     return content
 
 
@@ -150,7 +150,9 @@ def decode_footer(encoded: bytes) -> SegmentFooter:
     """Decode the footer of a segment. Raises CorruptData or ValueError if the footer is invalid."""
     footer = decode_json(checked_content(encoded), SegmentFooter)
     if not FIRST_FORMAT <= footer.format <= FORMAT:
-        raise CorruptData(f"it has format {footer.format}; this version reads {FIRST_FORMAT} and {FORMAT}")
+        raise CorruptData(
+            f"unsupported file format {footer.format}; this version reads formats {FIRST_FORMAT} and {FORMAT}"
+        )
     return footer
 
 

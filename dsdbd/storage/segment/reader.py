@@ -101,7 +101,7 @@ class Segment:
             wanted = _ASKED_BYTES.search(str(error))
             if not self._opened or (wanted and int(wanted[1]) > _SANE_BYTES + 4 * self.memory_bytes):
                 raise CorruptData(f"segment {self.path} cannot be read: {error}") from error
-            raise OSError(errno.ENOMEM, "not enough memory to read it", str(self.path)) from error
+            raise OSError(errno.ENOMEM, "not enough memory to read the segment", str(self.path)) from error
         except CorruptData as error:
             if str(self.path) in error.message:
                 raise
@@ -126,7 +126,7 @@ class Segment:
         self._runs_at = about.runs
         groups = np.array(about.row_groups, dtype=np.int64).reshape(-1, 3)
         if len(groups) != len(sizes) or not sizes:
-            raise CorruptData("it contradicts itself: row groups and what is said of them differ in number")
+            raise CorruptData("corrupt footer: the number of row groups does not match the segment metadata")
         starts = np.concatenate([np.zeros(1, dtype=np.int64), np.cumsum(sizes, dtype=np.int64)])
         self._columns = ColumnReader(self.path, self._cache, self._id, starts, groups, nanos=about.nanos)
         self.rows = self._columns.bounds[-1]
@@ -217,25 +217,25 @@ class Segment:
             file.seek(self._runs_at.offset)
             encoded = file.read(self._runs_at.size_bytes)
         if zlib.crc32(encoded) != self._runs_at.crc32:
-            raise CorruptData("the table of its runs fails its check")
+            raise CorruptData("checksum mismatch in the series run table")
         return encoded
 
     def _read_table(self) -> RunTable:
         table = decode_runs(self._encoded_runs())
         if int(table.lengths.sum()) != self.rows or table.tags.keys() != self.tags.keys():
-            raise CorruptData("it contradicts itself: its runs are not its rows")
+            raise CorruptData("the series run table does not match the row count or tags in the footer")
         return table
 
     def number_series(self, numbers: Int64s) -> None:
         """Set the series ID of every run, in the order of ``read_tags``."""
         table = self._reading(self._table)
-        assert len(numbers) == len(table.lengths), "a number for every run"
+        assert len(numbers) == len(table.lengths), "every run must have a series ID"
         self.run_series = numbers
         self._run_table = RunTable(table.lengths, table.first_ns, table.last_ns, {})
 
     def runs(self) -> Runs:
         """Return the segment's series runs. ``number_series`` must have been called."""
-        assert self.run_series is not None, "the shard numbers the series first"
+        assert self.run_series is not None, "the shard must index the segment's series first"
         table = self._reading(self._table)
         return Runs(self.run_series, self._starts, table.lengths, table.first_ns, table.last_ns)
 

@@ -67,11 +67,11 @@ class ColumnNames(NamedTuple):
             (self.column_series, self.series),
         ):
             if len(places) and not 0 <= int(places.min()) <= int(places.max()) < len(found):
-                raise CorruptData("it contradicts itself: a column has no name")
+                raise CorruptData("corrupt column table: a name index is out of range")
         if (len(self.field_measurement), len(self.field_type)) != (len(self.fields),) * 2:
-            raise CorruptData("it contradicts itself: a field has no measurement")
+            raise CorruptData("corrupt column table: the field arrays have different lengths")
         if len(self.series_measurement) != len(self.series) or len(self.column_field) != len(self.column_series):
-            raise CorruptData("it contradicts itself: a series has no measurement")
+            raise CorruptData("corrupt column table: the series or column arrays have different lengths")
 
 
 class ColumnBounds(NamedTuple):
@@ -144,7 +144,7 @@ class ColumnTable:
             names = ColumnNames(found.measurements, found.fields, found.series, *places)
         names.check()
         if len(names.column_field) != len(self.bounds.lengths):
-            raise CorruptData("it contradicts itself: a column has no values")
+            raise CorruptData("corrupt column table: the number of column names does not match the number of columns")
         return names
 
 
@@ -168,7 +168,8 @@ def decode_shared_footer(encoded: bytes) -> SharedFooter:
     footer = decode_json(checked_content(encoded), SharedFooter)
     if not FIRST_SHARED_FORMAT <= footer.format <= SHARED_FORMAT:
         raise CorruptData(
-            f"it has format {footer.format}; this version reads {FIRST_SHARED_FORMAT} and {SHARED_FORMAT}"
+            f"unsupported file format {footer.format}; this version reads formats {FIRST_SHARED_FORMAT} and "
+            f"{SHARED_FORMAT}"
         )
     return footer
 

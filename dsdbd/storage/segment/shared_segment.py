@@ -198,13 +198,13 @@ class SharedSegment:
             else:
                 encoded = os.pread(file.fileno(), at.size_bytes, at.offset)
         if zlib.crc32(encoded) != at.crc32:
-            raise CorruptData("the table of its measurements fails its check")
+            raise CorruptData("checksum mismatch in the column table")
         self._table = ColumnTable(encoded, footer.format)
         self.values = footer.values
         self.bounds = self._table.bounds
         self.starts: Int64s = np.append(0, np.cumsum(self.bounds.lengths))
         if int(self.starts[-1]) != self.values or (self.bounds.lengths < 1).any():
-            raise CorruptData("it contradicts itself: its measurements are not its rows")
+            raise CorruptData("the column table does not match the value count in the footer")
         self.size_bytes, self.modified_s = stat.st_size, stat.st_mtime
 
     def group_starts(self) -> Int64s:
@@ -218,7 +218,7 @@ class SharedSegment:
         about = pq.read_metadata(self.path)
         starts: Int64s = np.cumsum([0, *(about.row_group(at).num_rows for at in range(about.num_row_groups))])
         if int(starts[-1]) != self.values:
-            raise CorruptData("it contradicts itself: its row groups are not its rows")
+            raise CorruptData("corrupt footer: the row group sizes do not add up to the value count")
         return starts
 
     def close(self) -> None:
@@ -335,7 +335,7 @@ class SharedSegment:
         names = [TIME, NANOS, VERSION, *(kind.value for _, kind in held)]
         table = reader.read_row_group(group, names, use_threads=False)
         if len(table) != stop - start:
-            raise CorruptData("it contradicts itself: it has another number of rows")
+            raise CorruptData("a row group does not have the number of rows listed in the footer")
         nanos = table.column(NANOS).to_numpy().astype(np.int64)
         times: Int64s = table.column(TIME).cast(pa.int64()).to_numpy() * 1000 + nanos
         words: Int64s = np.zeros(len(table), np.int64)

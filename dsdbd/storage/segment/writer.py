@@ -164,7 +164,7 @@ class SegmentWriter:
         Returns the position in ``series`` of each run's series.
         """
         self._write_groups(final=True)
-        assert self._writer is not None, "a segment has rows"
+        assert self._writer is not None, "a segment must have rows"
         series, tag_keys, runs = self._encode_runs()
         # Parquet readers follow the offsets in the footer, so they ignore data between the pages and the footer.
         at = RunTableLocation(self._sink.tell(), len(runs), zlib.crc32(runs))
