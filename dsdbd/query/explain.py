@@ -1,4 +1,4 @@
-"""Prints a query plan as text for EXPLAIN."""
+"""Formatting of a query plan as text for EXPLAIN."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from dsdbd.query.schema import Schemas
 
 _INDENT = "  "
 _MOST_RANGES = 5
-"""Time ranges that are shown of a plan."""
+"""The maximum number of time ranges that EXPLAIN lists for a plan."""
 
 
 def explain_plan(
@@ -23,9 +23,9 @@ def explain_plan(
     schemas: Schemas,
     shards: Mapping[tuple[str, str], Sequence[str]],
 ) -> Iterator[str]:
-    """Lines for a plan and, indented, for its subqueries.
+    """Yield the EXPLAIN lines for a plan, followed by the indented lines for its subqueries.
 
-    ``shards``: by (database, retention policy) one line for each shard.
+    ``shards`` maps each (database, retention policy) pair to one descriptive line per shard.
     """
     plan = nested.plan
     yield f"columns: {', '.join(column.name for column in plan.columns)}"

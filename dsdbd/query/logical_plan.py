@@ -1,7 +1,7 @@
-"""The plan of a SELECT as plain data: it travels as MessagePack, and every owner of a shard runs the same plan.
+"""The serializable plan of a SELECT, which is sent as MessagePack so that all shard owners run the same plan.
 
-Names, order and tags of the fields are the format between nodes of different versions: new fields go to the end, with a
-default.
+The names, order and tags of the struct fields are a wire format shared by nodes of different versions. Add new fields
+at the end, with a default.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from dsdbd.query.time_zones import SECOND_NS, bucket_bounds, uniform_offset, zon
 
 
 class Lit(msgspec.Struct, tag="lit", array_like=True, frozen=True):
-    """A constant."""
+    """A constant value in a plan expression."""
 
     value: bool | int | float | str
 
@@ -35,20 +35,20 @@ class Pattern(msgspec.Struct, tag="regex", array_like=True, frozen=True):
 
 
 class Slot(msgspec.Struct, tag="slot", array_like=True, frozen=True):
-    """The values of a call or of a reference of the plan, by its number."""
+    """A reference, by index, to the values of one of the plan's ``calls`` or ``refs``."""
 
     kind: Literal["call", "ref"]
     index: int
 
 
 class FieldLeaf(msgspec.Struct, tag="field", array_like=True, frozen=True):
-    """A field in a row filter."""
+    """A reference to a field in a row filter."""
 
     name: str
 
 
 class TagLeaf(msgspec.Struct, tag="tag", array_like=True, frozen=True):
-    """A tag in a row filter; the empty string for a series without it."""
+    """A reference to a tag in a row filter. It evaluates to an empty string if the series does not have the tag."""
 
     name: str
 
@@ -62,7 +62,7 @@ class Op(msgspec.Struct, tag="op", array_like=True, frozen=True):
 
 
 class MathCall(msgspec.Struct, tag="math", array_like=True, frozen=True):
-    """A function of single values, such as ``abs``."""
+    """A call of a scalar math function, such as ``abs``."""
 
     name: str
     args: list[Expr]
@@ -87,21 +87,22 @@ class Ref(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def is_tag(self) -> bool:
-        """True when the values are those of a tag."""
+        """True if the reference is to a tag."""
         return self.type == "tag"
 
     @property
     def field_type(self) -> FieldType:
-        """Type of the values; tags are strings."""
+        """The type of the values. Tag values are strings."""
         return _TYPES_OF_REFS[self.type]
 
 
 class Transform(msgspec.Struct, array_like=True, frozen=True):
-    """A function of a sequence of points, such as ``derivative``.
+    """A transformation of a sequence of points, such as ``derivative``.
 
-    ``arg`` is its unit, window, period or number of forecasts, 0 without one. ``second`` is the season of a forecast,
-    or the number of values a moving average holds back, -1 for the default. ``warmup`` names the warm-up of a moving
-    average.
+    Attributes:
+        arg: The unit, window, period or number of forecasts, or 0 if there is none.
+        second: The season length of a forecast or the hold period of a moving average, or -1 for the default.
+        warmup: The warm-up type of a moving average.
     """
 
     name: str
@@ -113,12 +114,15 @@ class Transform(msgspec.Struct, array_like=True, frozen=True):
 class CallPlan(msgspec.Struct, array_like=True, frozen=True):
     """An aggregate or transformation of a field.
 
-    ``function`` names the aggregate; it is ``raw`` where a transformation reads the stored points. ``arg`` is the
-    number of ``percentile``, the number of points of ``top``, ``bottom`` and ``sample``, or the unit of ``integral``.
-    ``apart`` lists tags: ``top`` and ``bottom`` return one point for each combination of their values. ``seed`` seeds a
-    sample. ``lead``: number of buckets before the time range that the transformations need for their first value; -1 in
-    plans of earlier versions, which count one for each transformation. ``any_type``: ``count`` also includes the values
-    that do not convert to the type of ``ref``.
+    Attributes:
+        function: The name of the aggregate, or ``raw`` if a transformation reads the stored points directly.
+        arg: The percentage for ``percentile``, the number of points for ``top``, ``bottom`` and ``sample``, or the time
+            unit for ``integral``.
+        apart: The tag arguments of ``top`` and ``bottom``, which return one point per combination of tag values.
+        seed: The random seed for ``sample``.
+        lead: The number of buckets before the time range that the transformations need for their first value. It is -1
+            in plans from earlier versions, which assume one bucket per transformation.
+        any_type: True if ``count`` also counts values that cannot be converted to the type of ``ref``.
     """
 
     function: str
@@ -132,7 +136,7 @@ class CallPlan(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def lead_buckets(self) -> int:
-        """Number of buckets before the time range that are read."""
+        """The number of extra buckets to read before the time range."""
         return self.counted_lead if self.lead < 0 else self.lead
 
     @property
@@ -142,10 +146,10 @@ class CallPlan(msgspec.Struct, array_like=True, frozen=True):
 
 
 class MeasurementPlan(msgspec.Struct, array_like=True, frozen=True):
-    """A measurement to read: ``predicate`` selects series, ``filter`` selects rows of them.
+    """A measurement to read. ``predicate`` selects its series and ``filter`` selects rows within those series.
 
-    ``derived``: the rows are those of a subquery; all of them count, whatever their times and values. ``windows``:
-    their times are starts of GROUP BY time buckets.
+    ``derived`` is True if the rows come from a subquery, in which case rows are included regardless of their timestamps
+    and missing values. ``windows`` is True if those timestamps are the starts of GROUP BY time buckets.
     """
 
     name: str
@@ -157,7 +161,7 @@ class MeasurementPlan(msgspec.Struct, array_like=True, frozen=True):
 
 
 class SourcePlan(msgspec.Struct, array_like=True, frozen=True):
-    """Measurements of one retention policy."""
+    """The measurements to read from one database and retention policy."""
 
     database: str
     policy: str
@@ -165,14 +169,14 @@ class SourcePlan(msgspec.Struct, array_like=True, frozen=True):
 
 
 class OutputColumn(msgspec.Struct, array_like=True, frozen=True):
-    """A column of the answer: its name and the expression of its values."""
+    """A result column, with its name and the expression that computes its values."""
 
     name: str
     expr: Expr
 
 
 class PlanPart(msgspec.Struct, array_like=True, frozen=True):
-    """A time range of a plan, both ends included, and what is read in it."""
+    """One inclusive time range of a plan and the sources to read in that range."""
 
     min_ns: int
     max_ns: int
@@ -180,14 +184,20 @@ class PlanPart(msgspec.Struct, array_like=True, frozen=True):
 
 
 class SelectPlan(msgspec.Struct, frozen=True):
-    """A SELECT, ready to run.
+    """The executable plan of a SELECT statement.
 
-    ``min_ns``/``max_ns``: inclusive time range of the points. ``interval_ns``: 0 without GROUP BY time. ``calls``:
-    empty for a query of raw points. ``selector``: the only call is a selector, and its point keeps its time.
-    ``fill_value``: replaces missing values; None means null. ``timezone``: that of ``tz()``, "" for UTC.
-    ``read_from_ns``: first time that is read for a statement without a lower bound; its answer begins with its first
-    row. ``parts``: the time ranges, ascending, where WHERE joins several with OR; owners are asked for each by itself
-    (``by_time``).
+    Attributes:
+        min_ns: The inclusive lower bound of the time range.
+        max_ns: The inclusive upper bound of the time range.
+        calls: The function calls. Empty for a raw query.
+        interval_ns: The GROUP BY time interval, or 0 if there is none.
+        selector: True if the only call is a selector whose point keeps its timestamp.
+        fill_value: The value that replaces missing values, or None for null.
+        timezone: The ``tz()`` time zone, or "" for UTC.
+        read_from_ns: The earliest timestamp to read if the statement has no lower bound. The result still starts at its
+            first row.
+        parts: The time ranges in ascending order, if WHERE joins several with OR. Each range is requested from the
+            shard owners separately (see ``by_time``).
     """
 
     min_ns: int
@@ -214,23 +224,23 @@ class SelectPlan(msgspec.Struct, frozen=True):
 
     @property
     def grid_ns(self) -> int:
-        """Common divisor of the distances between GROUP BY time buckets; 0 without GROUP BY time."""
+        """A common divisor of the distances between GROUP BY time buckets, or 0 without GROUP BY time."""
         if not self.timezone or not self.interval_ns:
             return self.interval_ns
         return SECOND_NS if self.interval_ns % SECOND_NS == 0 else 1
 
     @property
     def bounded_below(self) -> bool:
-        """True when the statement gives an earliest time."""
+        """True if the statement has a lower time bound."""
         return self.min_ns > MIN_TIME_NS
 
     @property
     def ranges(self) -> list[tuple[int, int]]:
-        """The inclusive time ranges that are asked for, ascending."""
+        """The inclusive time ranges that the statement selects, in ascending order."""
         return [(part.min_ns, part.max_ns) for part in self.parts] or [(self.min_ns, self.max_ns)]
 
     def call_range(self, call: CallPlan) -> tuple[int, int]:
-        """Inclusive time range that a call reads: that of the statement, extended for its transformations."""
+        """Return the inclusive time range that a call reads: the statement's range, extended for transformations."""
         if not call.transforms and call.lead <= 0:
             return max(self.min_ns, self.read_from_ns), self.max_ns
         lead_ns = call.lead_buckets * self.interval_ns if self.min_ns <= self.max_ns else 0
@@ -240,7 +250,7 @@ class SelectPlan(msgspec.Struct, frozen=True):
         return max(low_ns, self.read_from_ns), self.max_ns
 
     def _moved(self, time_ns: int, by_ns: int) -> int:
-        """A time moved by whole buckets, which in local time differ in length."""
+        """Shift a timestamp by whole buckets, accounting for UTC offset changes in the plan's time zone."""
         moved_ns = time_ns + by_ns
         if not self.timezone or not by_ns:
             return moved_ns
@@ -248,7 +258,7 @@ class SelectPlan(msgspec.Struct, frozen=True):
         return moved_ns + (before - after if abs(before - after) < self.interval_ns else 0)
 
     def by_time(self) -> list[SelectPlan]:
-        """Plans of one time range each, whose partial results merge to that of this plan."""
+        """Split the plan into one plan per time range. Their partial results merge into this plan's partial result."""
         if not self.parts:
             return [self]
         gaps = [later.min_ns - part.max_ns - 1 for part, later in pairwise(self.parts)]
@@ -259,7 +269,7 @@ class SelectPlan(msgspec.Struct, frozen=True):
                 min_ns=part.min_ns,
                 max_ns=part.max_ns,
                 sources=part.sources,
-                # The lead must not reach into a bucket of another range.
+                # The extra buckets read for transformations must not overlap a bucket of another time range.
                 calls=[
                     call
                     if (call.lead_buckets + 1) * self.interval_ns <= gap
@@ -272,14 +282,15 @@ class SelectPlan(msgspec.Struct, frozen=True):
         ]
 
     def call_ranges(self, call: CallPlan) -> list[tuple[int, int]]:
-        """The inclusive time ranges that a call reads, ascending."""
+        """Return the inclusive time ranges that a call reads, in ascending order."""
         place = self.calls.index(call)
         return [part.call_range(part.calls[place]) for part in self.by_time()]
 
     def for_owners(self) -> SelectPlan:
-        """The plan as it is sent to owners of shards.
+        """Return the plan in the form that is sent to shard owners.
 
-        Of transformations they need nothing but the lead, and earlier versions count one bucket for each.
+        Owners only need to know how many extra buckets the transformations require. Earlier versions assume one per
+        transformation, so the transformations are replaced with that number of placeholders.
         """
         if all(call.lead_buckets == call.counted_lead for call in self.calls):
             return self
@@ -288,19 +299,19 @@ class SelectPlan(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(self, calls=calls)
 
     def bucket_start(self, time_ns: int) -> int:
-        """Start of the GROUP BY time bucket of a time."""
+        """Return the start of the GROUP BY time bucket that contains a timestamp."""
         offset_ns = uniform_offset(time_ns, time_ns, self.interval_ns, self.offset_ns, self.timezone)
         if offset_ns is None:
             return int(self.bucket_bounds(np.array([time_ns]))[0][0])
         return (time_ns - offset_ns) // self.interval_ns * self.interval_ns + offset_ns
 
     def bucket_bounds(self, times_ns: Int64s) -> tuple[Int64s, Int64s]:
-        """Start and exclusive end of the GROUP BY time bucket of each time; int64[n] each."""
+        """Return the start and the exclusive end of the GROUP BY time bucket of each timestamp."""
         return bucket_bounds(times_ns, self.interval_ns, self.offset_ns, self.timezone, ascending=self.ascending)
 
 
 def range_starts(ranges: Sequence[tuple[int, int]]) -> list[int]:
-    """First times of those ranges that do not follow the one before without a gap."""
+    """Return the start of each time range that is separated from the previous range by a gap."""
     return [low for (_, high), (low, _) in pairwise(ranges) if low > high + 1]
 
 
@@ -314,7 +325,7 @@ def predicate_to_wire(predicate: TagPredicate) -> list[Any]:
 
 
 def predicate_from_wire(wire: list[Any]) -> TagPredicate:
-    """Decode a tag predicate from nested lists; raises CorruptData."""
+    """Decode a tag predicate from nested lists. Raises CorruptData if it is invalid."""
     match wire:
         case ["=" | "~" as op, key, text, negated] if type(key) is type(text) is str and type(negated) is bool:
             return TagEquals(key, text, negated) if op == "=" else TagMatches(key, text, negated)
@@ -335,7 +346,7 @@ def encode_plan(plan: SelectPlan) -> bytes:
 
 
 def decode_plan(data: bytes) -> SelectPlan:
-    """Decode a plan from MessagePack; raises CorruptData."""
+    """Decode a plan from MessagePack. Raises CorruptData if it is invalid."""
     try:
         return _decoder.decode(data)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:

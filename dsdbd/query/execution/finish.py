@@ -175,7 +175,7 @@ def _join_calls(plan: SelectPlan, tables: list[Table]) -> tuple[Table, list[Colu
 
 
 def _occurrence(table: Table) -> Int64s:
-    """Number the rows that share a group and timestamp, so that the nth rows of different calls are joined."""
+    """Return each row's rank among rows with the same group and timestamp. Calls are joined by equal rank."""
     starts = run_starts(table.group, table.time)
     return np.arange(len(table)) - np.repeat(starts, run_lengths(starts, len(table)))
 

@@ -1,8 +1,9 @@
-"""The rows of a subquery as a shard in memory, which the outer statement reads like a stored one.
+"""An in-memory shard that holds the rows of a subquery, so that the outer statement can scan them like stored data.
 
-A stored series has one row per time, but a subquery can return several rows of one time for the same tags (raw points
-of several stored series, or several values of ``distinct``). The second row of a time is therefore assigned to a second
-series with the same tags, the third to a third one, and series are ordered as the rows were.
+A stored series has one row per timestamp, but a subquery can return several rows with the same tags and timestamp (raw
+points from several stored series, or several ``distinct`` values). The second such row is therefore assigned to a
+second series with the same tags, the third row to a third series, and so on. The order of these series preserves the
+original row order.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ from dsdbd.query.tables.series_rows import SeriesBlock, slice_columns
 from dsdbd.query.tables.sorting import run_lengths, run_starts
 
 _DIGITS = 10
-"""Width of numbers in series keys: enough for any number of rows, and equal widths sort as numbers do."""
+"""The zero-padded width of numbers in series keys, which fits any row count and makes keys sort numerically."""
 
 
 def subquery_shards(
@@ -41,17 +42,21 @@ def subquery_shards(
     most_rows: int,
     times: tuple[int, int] | None = None,
 ) -> Iterator[SubqueryShard]:
-    """Split rows of a subquery into shards of about ``most_rows`` rows, so that reading one is short.
+    """Split the rows of a subquery into in-memory shards of about ``most_rows`` rows, to keep each scan short.
 
-    ``blocks``: must contain all rows of a series and time, or none. ``number``: which subquery of the statement it is,
-    from 0. ``times``: those of the rows that count, both included; None for all.
+    Args:
+        blocks: The subquery's rows. They must include either all or none of the rows of each series and timestamp.
+        nested: The plan of the subquery.
+        number: The 0-based index of the subquery in the statement.
+        most_rows: The target number of rows per shard.
+        times: The inclusive time range of the rows to keep, or None to keep all rows.
     """
     for block in blocks:
         group = np.repeat(block.group, run_lengths(block.starts, len(block)))
         moments = run_starts(group, block.data[0].values)
         start = 0
         while start < len(block):
-            # Rows of one time stay in one shard, because they are ranked.
+            # Rows with the same timestamp must go into the same shard, because they are ranked against each other.
             later = int(np.searchsorted(moments, start + most_rows))
             stop = int(moments[later]) if later < len(moments) else len(block)
             data = slice_columns(block.data, start, stop)
@@ -64,9 +69,10 @@ def subquery_shards(
 
 
 def row_ranges(outer: SelectPlan, inner: SelectPlan) -> list[tuple[int, int] | None]:
-    """For each time range of a statement the times of the rows of a subquery that are in it; None for all rows.
+    """Return the range of subquery row timestamps that belongs to each time range of the outer statement.
 
-    A row of a bucket has the time at which the bucket begins, which may be before the range.
+    None stands for all rows. An aggregated row has the start of its bucket as its timestamp, which may precede the
+    outer time range.
     """
     if not outer.parts:
         return [None]
@@ -79,7 +85,7 @@ def row_ranges(outer: SelectPlan, inner: SelectPlan) -> list[tuple[int, int] | N
 
 
 class _SubqueryRows(msgspec.Struct, frozen=True):
-    """Rows of a subquery: the group of each row, and the columns, of which the first contains times."""
+    """The rows of a subquery: each row's group and the data columns, the first of which holds the timestamps."""
 
     groups: GroupSet
     group: Int32s
@@ -87,13 +93,13 @@ class _SubqueryRows(msgspec.Struct, frozen=True):
     dimensions: tuple[str, ...]
 
     def take(self, order: Int64s) -> _SubqueryRows:
-        """Rows in the given order."""
+        """Return the rows at the given indices, in that order."""
         return _SubqueryRows(
             self.groups, self.group[order], tuple(column.take(order) for column in self.data), self.dimensions
         )
 
     def sorted_by_time(self, *, descending: bool) -> _SubqueryRows:
-        """Sort the rows of each group by time; ``descending``: the subquery returned them newest first."""
+        """Sort each group's rows by time. ``descending`` indicates that the subquery returned the newest rows first."""
         rows = self.take(np.arange(len(self.group) - 1, -1, -1)) if descending else self
         time_ns, group = rows.data[0].values, rows.group
         wrong = (group[1:] < group[:-1]) | ((group[1:] == group[:-1]) & (time_ns[1:] < time_ns[:-1]))
@@ -101,10 +107,12 @@ class _SubqueryRows(msgspec.Struct, frozen=True):
 
 
 class SubqueryShard(msgspec.Struct, frozen=True):
-    """Rows of a subquery behind the ShardReader interface.
+    """A ``ShardReader`` over the rows of a subquery.
 
-    ``names``: position in ``rows.data`` of each column name. ``groups_of_series``: int32[s], position of each series'
-    group in ``rows.groups``. ``series_of_row``: int32[n], ascending; times ascend in each series.
+    Attributes:
+        names: The index in ``rows.data`` of each column name.
+        groups_of_series: For each series, the index of its group in ``rows.groups`` (int32).
+        series_of_row: For each row, the index of its series (int32). Rows are sorted by series and then by time.
     """
 
     rows: _SubqueryRows
@@ -115,7 +123,7 @@ class SubqueryShard(msgspec.Struct, frozen=True):
 
     @staticmethod
     def of(rows: _SubqueryRows, nested: NestedPlan, number: int) -> SubqueryShard:
-        """Create the shard for rows of the subquery with the plan ``nested``."""
+        """Build an in-memory shard from the rows that the subquery plan ``nested`` returned."""
         rows = rows.sorted_by_time(descending=not nested.plan.ascending)
         names: dict[str, int] = {}
         for known in (nested.output_names, [column.name for column in nested.plan.columns]):
@@ -129,30 +137,30 @@ class SubqueryShard(msgspec.Struct, frozen=True):
         firsts = run_starts(rows.group, rank) if bool(rank.any()) else run_starts(rows.group)
         series = np.repeat(np.arange(len(firsts), dtype=np.int32), run_lengths(firsts, len(rows.group)))
         groups = rows.group[firsts]
-        # InfluxDB 1.x sorts aggregates of one time by their tags, even in a descending answer.
+        # InfluxDB 1.x sorts aggregates with the same timestamp by their tags, even in a descending result.
         backwards = not nested.plan.ascending and bool(nested.plan.calls)
         keys = _SeriesKeys(rows.groups, groups, rank[firsts], number, backwards=backwards)
         return SubqueryShard(rows, names, groups, keys, series)
 
     def measurements(self) -> list[str]:
-        """Names of the measurements that have rows."""
+        """Return the names of the measurements that have rows."""
         names: list[str] = self.rows.groups.names.to_pylist()
         return names
 
     def summary(self, measurement: str) -> MeasurementSummary:
-        """The columns, GROUP BY tags included, as fields; the number of rows is not estimated."""
+        """Return a summary that lists all columns, including GROUP BY tags, as fields. It has no row estimate."""
         del measurement
         fields = dict.fromkeys(self.rows.dimensions, FieldType.STRING)
         fields |= {name: self.rows.data[place].type for name, place in self.names.items()}
         return MeasurementSummary(fields, frozenset(self.rows.dimensions), ())
 
     def between(self, min_ns: int, max_ns: int) -> SubqueryShard | None:
-        """The same rows: the subquery has applied the time range already."""
+        """Return this shard unchanged, because the subquery has already applied the time range."""
         del min_ns, max_ns
         return self
 
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
-        """Series of a measurement. Tags are read as columns, so a predicate matches all series or none."""
+        """Return the series of a measurement. Tags are filtered as columns, so ``predicate`` matches all or none."""
         chosen = self._matching_series(measurement, predicate)
         tags = {}
         for dimension, texts, codes in zip(
@@ -171,7 +179,7 @@ class SubqueryShard(msgspec.Struct, frozen=True):
         return np.flatnonzero(measurement_codes == names.index(measurement))
 
     def scan(self, request: ScanRequest) -> Iterator[Piece]:
-        """All rows of a measurement; the subquery has applied the time range already."""
+        """Yield all rows of a measurement. The subquery has already applied the time range."""
         series = self.series(request.measurement, request.predicate)
         if not len(series):
             return
@@ -191,7 +199,7 @@ class SubqueryShard(msgspec.Struct, frozen=True):
         yield Piece(series, index[starts], starts, time_ns, columns)
 
     def _column(self, name: str) -> Column | None:
-        """A column of the subquery, or a GROUP BY tag, which is empty where it is absent; None for other names."""
+        """Return the subquery column or GROUP BY tag with the given name, or None. Absent tags are empty strings."""
         place = self.names.get(name)
         if place is not None:
             return decode_dictionary(self.rows.data[place])
@@ -203,9 +211,10 @@ class SubqueryShard(msgspec.Struct, frozen=True):
 
 
 class _SeriesKeys(KeyColumn):
-    """Series keys of a subquery: measurement, tags, rank among rows of one time, number of the subquery.
+    """The synthetic series keys of a subquery's rows.
 
-    ``backwards``: measurements and tags are in descending order.
+    A key consists of the measurement, the tags, the rank among rows with the same timestamp, and the index of the
+    subquery. If ``backwards`` is set, measurements and tags sort in descending order.
     """
 
     def __init__(self, groups: GroupSet, group: Int32s, rank: Int64s, number: int, *, backwards: bool) -> None:
@@ -219,12 +228,12 @@ class _SeriesKeys(KeyColumn):
         return len(self._group)
 
     def key(self, number: int) -> bytes:
-        """One key."""
+        """Return the key of the series with the given index."""
         text: str = self.array(np.array([number], dtype=np.int64))[0].as_py()
         return text.encode()
 
     def array(self, numbers: Int64s) -> Any:
-        """Keys of some series as an Arrow ``large_string`` array."""
+        """Return the keys of the series with the given indices as an Arrow ``large_string`` array."""
         groups, group = self._groups, self._group[numbers]
         parts: list[Any] = []
         if self._backwards:
@@ -237,7 +246,7 @@ class _SeriesKeys(KeyColumn):
         return pc.binary_join_element_wise(*wide, pa.scalar("\0", pa.large_string()))
 
     def in_order(self, numbers: Int64s) -> Int64s:
-        """Sort series numbers by their keys."""
+        """Return the given series indices sorted by series key."""
         order: Int64s = numbers[pc.sort_indices(self.array(numbers)).to_numpy().astype(np.int64)]
         return order
 

@@ -19,7 +19,11 @@ from dsdbd.query.tables.table import Table
 
 
 class _Wire(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
-    """``groups``: codes of measurement and tags. ``texts``: a stream for the measurements and one for each tag."""
+    """Encoded aggregate states or an encoded table.
+
+    ``groups`` holds the dictionary codes of the measurement and tags. ``texts`` holds the dictionaries: one Arrow
+    stream for the measurements and one for each tag.
+    """
 
     groups: bytes
     texts: list[bytes]
@@ -32,14 +36,14 @@ _decoder = msgpack_decoder(tuple[_Wire | None, list[_Wire | None]])
 
 
 def encode_parts(states: AggregateStates | None, tables: Sequence[Table | None]) -> bytes:
-    """Encode states and tables."""
+    """Encode the aggregate states and tables of a partial result."""
     encoded_states = None if states is None else _wire(states, b"", {"group": states.group, "bucket": states.bucket})
     encoded_tables = [None if table is None else _table_wire(table) for table in tables]
     return _encoder.encode((encoded_states, encoded_tables))
 
 
 def decode_parts(data: bytes) -> tuple[AggregateStates | None, list[Table | None]]:
-    """Decode states and tables; raises CorruptData."""
+    """Decode the aggregate states and tables of a partial result. Raises CorruptData if the data is invalid."""
     try:
         encoded_states, encoded_tables = _decoder.decode(data)
         states = None if encoded_states is None else _states(encoded_states)
@@ -94,7 +98,7 @@ def _groups(wire: _Wire) -> GroupSet:
 
 
 def _places(array: Any, size: int) -> Any:
-    """Check and return positions in an array of ``size`` entries."""
+    """Return the indices as a NumPy array. Raises CorruptData unless all are int32 values in [0, ``size``)."""
     places = array.to_numpy()
     if places.dtype != np.int32 or (len(places) and (int(places.min()) < 0 or int(places.max()) >= size)):
         raise CorruptData("a partial query result names a group or series it does not hold")

@@ -1,9 +1,11 @@
-"""Functions of InfluxQL: aggregates, selectors, transformations, arithmetic and comparisons.
+"""InfluxQL functions and operators: aggregates, selectors, transformations, arithmetic and comparisons.
 
-``aggregates`` has the table of all aggregates, their input types and the form of their partial results; to add one,
-start there. ``selectors`` has ``top``, ``bottom`` and ``sample``. ``transforms`` has functions of a sequence of points,
-with ``moving_averages`` and ``holt_winters`` (forecasts, fitted by ``nelder_mead``). ``expressions`` evaluates select
-lists and row filters, ``math_functions`` has ``abs``, ``pow`` and the like.
+``aggregates`` lists all aggregates with their input types and the form of their partial results; start there to add an
+aggregate. ``selectors`` implements ``top``, ``bottom`` and ``sample``. ``transforms`` implements functions over a
+sequence of points, using ``moving_averages`` and ``holt_winters`` (forecasts, fitted with ``nelder_mead``).
+``expressions`` evaluates select lists and row filters, and ``math_functions`` implements ``abs``, ``pow`` and similar
+functions.
 
-Functions work on whole columns, know neither planning nor execution, and follow InfluxDB to the last digit.
+The functions operate on whole columns, do not depend on planning or execution, and match InfluxDB's results to the last
+digit.
 """

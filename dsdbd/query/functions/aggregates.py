@@ -1,11 +1,14 @@
-"""Aggregates as (partial, merge, finish): the form of each partial result, and the aggregates that need points.
+"""The partial result forms of the aggregates, and the merge and finish steps of aggregates that need points.
 
-The partial result of a call has one of four forms: aggregate ``states``; the one ``selected_point`` of each bucket,
-where the answer shows more of a point than its value; the ``top_points`` of each bucket
-(``dsdbd.query.functions.selectors``); or ``all_points``, where no small state suffices. Selection is associative and
-commutative, so any split over shards and nodes gives the same answer.
+A call's partial result has one of four forms:
 
-All kernels work on runs of rows: no Python loop per point, series or bucket.
+- ``states``: aggregate states.
+- ``selected_point``: one point per bucket, if the result needs more of the point than its value.
+- ``top_points``: the best points of each bucket (see ``dsdbd.query.functions.selectors``).
+- ``all_points``: every point, if no fixed-size state is sufficient.
+
+Selection is associative and commutative, so the result does not depend on how rows are split across shards and nodes.
+All kernels are vectorised over runs of rows, without a Python loop per point, series or bucket.
 """
 
 from __future__ import annotations
@@ -32,9 +35,9 @@ _LONG_RUN = 64
 PartialForm = Literal["states", "selected_point", "top_points", "all_points"]
 _SINGLE_POINT_SELECTORS = frozenset({"min", "max", "first", "last"})
 POINT_ORDER_MATTERS = frozenset({"raw", "integral"})
-"""Functions that need their points ordered by time, and those of equal time by series."""
+"""The functions that need their points sorted by timestamp, with ties broken by series."""
 KEEP_POINT_TIMES = MULTI_POINT_SELECTORS | POINT_ORDER_MATTERS
-"""Functions whose rows keep the times of points, even with GROUP BY time."""
+"""The functions whose result rows keep the timestamps of the points, even with GROUP BY time."""
 
 INPUT_TYPES: dict[str, frozenset[FieldType]] = {
     **dict.fromkeys(("sum", "mean", "spread", "median", "percentile", "stddev"), _NUMBERS),
@@ -44,11 +47,11 @@ INPUT_TYPES: dict[str, frozenset[FieldType]] = {
 }
 """All aggregates and the field types they accept."""
 SELECTORS = frozenset({"min", "max", "first", "last", "percentile"}) | MULTI_POINT_SELECTORS
-"""Aggregates that select points, and can return their times and other fields."""
+"""The aggregates that select points and can therefore return the points' timestamps and other fields."""
 
 
 def result_type(function: str, input_type: FieldType) -> FieldType:
-    """Type of an aggregate's result."""
+    """Return the result type of an aggregate function for the given input type."""
     if function in ("count", "count_distinct"):
         return FieldType.INTEGER
     if function in ("mean", "median", "stddev", "integral"):
@@ -57,7 +60,7 @@ def result_type(function: str, input_type: FieldType) -> FieldType:
 
 
 def value_ranks(column: Column) -> Int64s:
-    """int64[n] that sorts as the values do in InfluxQL (false before true, strings by code point)."""
+    """Return int64 sort keys that order values as InfluxQL does (false before true, strings by code point)."""
     if column.type is FieldType.INTEGER:
         values: Int64s = column.values
         return values
@@ -74,7 +77,7 @@ def value_ranks(column: Column) -> Int64s:
 
 
 def partial_form(plan: SelectPlan, call: CallPlan) -> PartialForm:
-    """Form of a call's partial result."""
+    """Return the form of a call's partial result: aggregate states, selected points or all points."""
     if call.function in ("count", "sum", "mean", "spread", "stddev"):
         return "states"
     if call.function in MULTI_POINT_SELECTORS:
@@ -85,12 +88,12 @@ def partial_form(plan: SelectPlan, call: CallPlan) -> PartialForm:
 
 
 def returns_point(plan: SelectPlan) -> bool:
-    """Whether the answer shows more of a selected point than its value: its time, fields or tags."""
+    """Return True if the result needs the timestamp, other fields or tags of a selected point, not only its value."""
     return plan.selector and (bool(plan.refs) or not plan.interval_ns)
 
 
 def merge(plan: SelectPlan, call: CallPlan, table: Table) -> Table:
-    """Merge the rows of several parts; sorted by group and bucket, and by time and series where these matter."""
+    """Merge concatenated partial results, sorting by group and bucket, and by time and series if necessary."""
     if partial_form(plan, call) == "selected_point":
         table = sort_table(table)
         starts = table.starts()
@@ -126,14 +129,14 @@ def finish(plan: SelectPlan, call: CallPlan, table: Table) -> Table:
 
 
 Criterion = tuple[Callable[[Int64s], Any], bool]
-"""Numbers for given rows, and whether the greatest wins; otherwise the least does."""
+"""A selection criterion: a function that returns the sort keys of given rows, and whether the largest key wins."""
 
 
 def selection_criteria(function: str, value: Column, time: Int64s, series: Int32s | None = None) -> list[Criterion]:
-    """Criteria that select a point among several, most important first.
+    """Return the criteria by which a selector chooses one point, in order of priority.
 
-    Of equal values the earliest point wins. Of equal times ``first`` and ``last`` take the greater value, except that
-    ``first`` takes false of booleans, as in InfluxDB 1.x. Remaining ties go to the smallest series key.
+    Among equal values, the earliest point wins. Among equal timestamps, ``first`` and ``last`` choose the larger value,
+    except that ``first`` prefers false to true, as in InfluxDB 1.x. Remaining ties go to the smallest series key.
     """
 
     def by_value(rows: Int64s) -> Any:
@@ -153,9 +156,10 @@ def selection_criteria(function: str, value: Column, time: Int64s, series: Int32
 
 
 def select_rows(rows: Int64s, run: Int64s, criteria: Sequence[Criterion]) -> tuple[Int64s, Int64s]:
-    """Keep the rows of each run that win every criterion: mostly one, several if all criteria tie.
+    """Keep the rows of each run that win every criterion, and return those rows and their runs.
 
-    ``run``: int64[n], ascending, the run of each of ``rows``. Returns rows and their runs.
+    ``run`` holds the run of each entry in ``rows``, in ascending order. A run keeps several rows only if they tie on
+    all criteria.
     """
     for numbers, greatest in criteria:
         starts = run_starts(run)
@@ -177,9 +181,9 @@ def _sort_by_value(table: Table) -> Table:
 
 
 def _median_or_percentile(call: CallPlan, table: Table) -> Table:
-    """Median or percentile without its point: values are sorted apart from the rest of their rows.
+    """Compute a median or percentile by sorting only the values, without identifying the selected point.
 
-    The median of an even number of values is the mean of the two middle ones.
+    The median of an even number of values is the mean of the two middle values.
     """
     starts = table.starts()
     lengths = run_lengths(starts, len(table))
@@ -192,7 +196,7 @@ def _median_or_percentile(call: CallPlan, table: Table) -> Table:
     low, high = values[starts + (lengths - 1) // 2], values[starts + lengths // 2]
     apart = high - low
     if column.type is FieldType.INTEGER:
-        apart = apart.view(np.uint64)  # it may not fit into an int64, and is not negative
+        apart = apart.view(np.uint64)  # the difference is non-negative but may overflow int64
     middle = low.astype(np.float64) + apart / 2
     return table.take(starts).with_columns({"value": Column(FieldType.FLOAT, middle)})
 
@@ -209,13 +213,13 @@ def _sorted_runs(values: Any, starts: Int64s, lengths: Int64s) -> Any:
 
 
 def _nearest_rank(lengths: Int64s, percent: float) -> tuple[Int64s, Any]:
-    """Position of a percentile in each run, floor(n·p/100 + 0.5) of n, and whether it is inside the run."""
+    """Return the index of the nearest rank, floor(n·p/100 + 0.5), in each run, and whether it is within the run."""
     index = np.floor(lengths * percent / 100.0 + 0.5).astype(np.int64) - 1
     return index, (index >= 0) & (index < lengths)
 
 
 def _percentile(table: Table, percent: float) -> Table:
-    """Point at the nearest rank; none where the rank is 0 or above the number of points."""
+    """Return each bucket's point at the nearest rank, omitting buckets in which that rank is out of range."""
     ordered = _sort_by_value(table)
     starts = ordered.starts()
     index, inside = _nearest_rank(run_lengths(starts, len(ordered)), percent)
@@ -223,13 +227,13 @@ def _percentile(table: Table, percent: float) -> Table:
 
 
 def _first_of_each_value(table: Table) -> Table:
-    """Earliest row of each distinct value per group and bucket, sorted by group, bucket and value."""
+    """Return the earliest row for each distinct value per group and bucket, sorted by group, bucket and value."""
     ordered = _sort_by_value(table)
     return ordered.take(run_starts(ordered.group, ordered.bucket, value_ranks(ordered.columns["value"])))
 
 
 def _distinct(table: Table, _: float) -> Table:
-    """Distinct values in the order of their first points, those of equal time by value."""
+    """Return the distinct values in order of first occurrence, breaking timestamp ties by value."""
     unique = _first_of_each_value(table)
     return unique.take(np.lexsort((value_ranks(unique.columns["value"]), unique.time, unique.bucket, unique.group)))
 
@@ -242,10 +246,11 @@ def _count_distinct(table: Table, _: float) -> Table:
 
 
 def _mode(table: Table, _: float) -> Table:
-    """Most frequent value; ties are resolved as in InfluxDB 1.x.
+    """Return the most frequent value in each bucket, resolving ties as InfluxDB 1.x does.
 
-    If every value appears once, the least wins. Otherwise values are visited in ascending order, and one whose first
-    point is not later than the last point of the current winner replaces it. Of two booleans true wins.
+    If every value appears once, the smallest value wins. Otherwise, the tied values are visited in ascending order, and
+    a value replaces the current winner if its first point is not later than the winner's last point. For booleans, true
+    wins a tie.
     """
     ordered = _sort_by_value(table)
     values = run_starts(ordered.group, ordered.bucket, value_ranks(ordered.columns["value"]))
@@ -268,10 +273,10 @@ def _mode(table: Table, _: float) -> Table:
 
 
 def _resolve_mode_ties(starts: Int64s, first_ns: Int64s, last_ns: Int64s, may: Bools) -> Int64s:
-    """Winner of each run that begins at ``starts``, where an entry with ``may`` can replace those before it."""
+    """Return the winner of each run of tied values. Only entries marked in ``may`` can replace an earlier entry."""
     winners: list[int] = starts.tolist()
     run = np.repeat(np.arange(len(starts)), run_lengths(starts, len(may)))
-    # Each step depends on the previous one; few values tie for the highest frequency.
+    # Each step depends on the previous step. The loop is short because few values tie for the highest frequency.
     for position in np.flatnonzero(may).tolist():
         if first_ns[position] <= last_ns[winners[run[position]]]:
             winners[run[position]] = position

@@ -1,4 +1,4 @@
-"""Evaluates expressions over columns as InfluxQL 1.x does: missing operands, mixed types, division by zero."""
+"""Columnar expression evaluation with InfluxQL 1.x semantics for nulls, mixed types and division by zero."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from dsdbd.query.logical_plan import Expr, FieldLeaf, Lit, MathCall, Op, Pattern
 _BOOLEAN_OPERATORS = frozenset({"&", "|", "^", "=", "!="})
 COMPARISONS = frozenset({"=", "!=", "<", "<=", ">", ">=", "=~", "!~"})
 _ARITHMETIC: dict[str, Callable[[Any, Any], Any]] = {"+": operator.add, "-": operator.sub, "*": operator.mul}
-"""Operators that work alike on integers and floats; division does not."""
+"""The operators that behave the same for integers and floats, which excludes division."""
 _LITERAL_TYPES = {bool: FieldType.BOOLEAN, int: FieldType.INTEGER, float: FieldType.FLOAT, str: FieldType.STRING}
 
 
 class Vector(msgspec.Struct, frozen=True):
-    """Values of an expression: an array of n entries (as in Column), or one Python value for all rows.
+    """The value of an expression: an array with one entry per row (as in ``Column``), or a scalar for all rows.
 
-    ``type`` is None if no row has a value. ``valid`` is None if every row has one.
+    ``type`` is None if no row has a value. ``valid`` is None if every row has a value.
     """
 
     type: FieldType | None
@@ -59,7 +59,7 @@ def evaluate(expr: Expr, lookup: Lookup) -> Vector:
 
 
 def to_column(vector: Vector, rows: int) -> Column:
-    """Convert a vector into a column; without a type it becomes a float column without values."""
+    """Convert a vector to a column. An untyped vector becomes a float column in which all values are missing."""
     if vector.type is None:
         return Column.missing(FieldType.FLOAT, rows)
     values = vector.values
@@ -71,7 +71,7 @@ def to_column(vector: Vector, rows: int) -> Column:
 
 
 def to_mask(vector: Vector, rows: int) -> Bools:
-    """Rows in which a condition holds; it does not hold where it has no value or is not boolean."""
+    """Return a mask of the rows in which a condition is true. Missing and non-boolean values are false."""
     if vector.type is not FieldType.BOOLEAN:
         return np.zeros(rows, dtype=np.bool_)
     mask = np.broadcast_to(np.asarray(vector.values, dtype=np.bool_), (rows,))
@@ -79,14 +79,14 @@ def to_mask(vector: Vector, rows: int) -> Bools:
 
 
 def both_valid(lhs: Bools | None, rhs: Bools | None) -> Bools | None:
-    """Rows in which both operands have a value."""
+    """Return a mask of the rows in which both operands have a value. None means that all rows do."""
     if lhs is None:
         return rhs
     return lhs if rhs is None else lhs & rhs
 
 
 def _booleans(vector: Vector) -> Any:
-    """Operand of AND and OR, where a missing value counts as false."""
+    """Convert an operand of AND or OR to booleans, treating missing values as false."""
     if vector.type is not FieldType.BOOLEAN:
         return np.False_
     values = np.asarray(vector.values, dtype=np.bool_)
@@ -94,7 +94,11 @@ def _booleans(vector: Vector) -> Any:
 
 
 def _operation(op: str, lhs: Expr, rhs: Expr, lookup: Lookup) -> Vector:
-    """Evaluate ``lhs op rhs``; next to a boolean a missing operand is false, except for fields in a condition."""
+    """Evaluate ``lhs op rhs``.
+
+    If one operand is a boolean, a missing value in the other operand is treated as false, unless that operand is a
+    field in a WHERE condition.
+    """
     left, right = evaluate(lhs, lookup), evaluate(rhs, lookup)
     if op not in _BOOLEAN_OPERATORS or FieldType.BOOLEAN not in (left.type, right.type):
         return _binary(op, left, right)
@@ -106,7 +110,7 @@ def _operation(op: str, lhs: Expr, rhs: Expr, lookup: Lookup) -> Vector:
 
 
 def _missing_as_false(result: Vector, op: str, operand: Vector, missing: Vector) -> Vector:
-    """Set ``result`` to ``operand op false`` where the boolean ``operand`` has a value and ``missing`` has none."""
+    """Set ``result`` to ``operand op false`` in the rows in which ``operand`` has a value and ``missing`` does not."""
     rows = operand.valid
     if missing.type is not None:
         if missing.valid is None:
@@ -152,7 +156,7 @@ def _bitwise(op: str, left: Any, right: Any) -> Any:
 
 
 def _integer_math(op: str, lhs: Any, rhs: Any) -> Any:
-    """Integer arithmetic, which wraps around in int64; the remainder of a division by zero is 0."""
+    """Apply an integer operator. Overflow wraps around in int64, and modulo by zero returns 0."""
     left, right = np.asarray(lhs, dtype=np.int64), np.asarray(rhs, dtype=np.int64)
     with np.errstate(all="ignore"):
         if op in _ARITHMETIC:
@@ -163,7 +167,7 @@ def _integer_math(op: str, lhs: Any, rhs: Any) -> Any:
 
 
 def _float_math(op: str, lhs: Any, rhs: Any) -> Any:
-    """Division by 0 is 0, as in InfluxDB 1.x."""
+    """Apply a floating-point operator. Division by zero returns 0, as in InfluxDB 1.x."""
     left, right = np.asarray(lhs, dtype=np.float64), np.asarray(rhs, dtype=np.float64)
     with np.errstate(all="ignore"):
         if op in _ARITHMETIC:
@@ -175,7 +179,7 @@ def _float_math(op: str, lhs: Any, rhs: Any) -> Any:
 
 
 def _compare(op: str, lhs: Vector, rhs: Vector) -> Vector:
-    """Compare; missing values and values of incomparable types are neither equal nor unequal."""
+    """Compare two vectors. Every comparison with a missing value or an incompatible type is false, even ``!=``."""
     numbers = {FieldType.FLOAT, FieldType.INTEGER}
     valid = both_valid(lhs.valid, rhs.valid)
     if lhs.type is FieldType.STRING and rhs.type is FieldType.STRING:
@@ -205,7 +209,7 @@ def _compare_values(op: str, left: Any, right: Any) -> Any:
 
 
 def _compare_strings(op: str, left: Any, right: Any) -> Any:
-    """Strings support equality only, as in InfluxDB 1.x."""
+    """Compare strings. As in InfluxDB 1.x, only ``=`` and ``!=`` are supported; other operators return false."""
     if op not in ("=", "!="):
         return np.False_
     if isinstance(left, str) and isinstance(right, str):
@@ -215,7 +219,7 @@ def _compare_strings(op: str, left: Any, right: Any) -> Any:
 
 
 def _match_regex(vector: Vector, pattern: str, *, negated: bool) -> Vector:
-    """Match strings with a regex, each distinct string once."""
+    """Match strings against a regex, evaluating each distinct string only once."""
     if vector.type is not FieldType.STRING:
         return Vector(FieldType.BOOLEAN, False)
     compiled = re2.compile(pattern)

@@ -1,8 +1,9 @@
-"""Forecasts by the damped method of Holt and Winters, with parameters fitted to the values.
+"""Forecasting with the damped Holt-Winters method, using parameters fitted to the input values.
 
-See Hyndman and Athanasopoulos, "Forecasting: Principles and Practice", chapter on exponential smoothing. The operations
-are those of InfluxDB 1.x in the same order, because the search for parameters amplifies the last digit. Among other
-things a step continues from the previous forecast and not from the value, and powers are rounded as in Go.
+See Hyndman and Athanasopoulos, "Forecasting: Principles and Practice", chapter on exponential smoothing. The arithmetic
+follows InfluxDB 1.x operation for operation, because the parameter search amplifies rounding differences. In
+particular, each step continues from the previous forecast rather than the observed value, and powers are rounded as in
+Go.
 """
 
 from __future__ import annotations
@@ -26,29 +27,29 @@ from dsdbd.query.tables.sorting import run_lengths, run_starts
 from dsdbd.query.tables.table import Table
 
 _GUESSES = (0.3, 0.7)
-"""Start values of the search, for each of the first four parameters."""
+"""The initial guesses that the search tries for each of alpha, beta, gamma and phi."""
 _EPSILON = 1.0e-4
 _HALF = 0.5
 _MIN_VECTOR_POWERS = 64
-"""Number of powers from which arrays are faster than single numbers."""
+"""The number of powers above which NumPy is faster than scalar arithmetic."""
 _PARAMETERS_WITHOUT_SEASON = 6
-"""Number of parameters without a season."""
+"""The number of parameters in a non-seasonal model."""
 _PRECISION = 56
-"""Bits of a float, with a margin."""
+"""The number of significant bits in a float, plus a safety margin."""
 
 
 _Steps = Iterable[tuple[float, float]]
-"""For each step the factor of the trend, and the value to fit."""
+"""For each step of a fit, the damping factor of the trend and the observed value."""
 
 
 def forecasts(
     plan: SelectPlan, transform: Transform, table: Table, cancelled: Callable[[], bool] = never_cancelled
 ) -> Table:
-    """Forecast ``transform.arg`` values for each group, after the fitted values if ``with_fit`` is requested.
+    """Forecast ``transform.arg`` values per group, preceded by the fitted values for ``holt_winters_with_fit``.
 
-    Values missing between others count as unknown. A group with fewer than two values, or fewer than a season of
-    ``transform.second`` values, has no forecast. Raises RequestError above the limit of values, and QueryCancelled soon
-    after ``cancelled`` has returned True.
+    Gaps in the input are treated as unknown values. A group has no forecast if it has fewer than two values, or fewer
+    than one season of ``transform.second`` values. Raises RequestError if there are too many values, and QueryCancelled
+    soon after ``cancelled`` returns True.
     """
     starts = run_starts(table.group)
     lengths = run_lengths(starts, len(table))
@@ -87,13 +88,13 @@ def forecasts(
 
 
 def _round_to_interval(time_ns: int, interval_ns: int) -> int:
-    """Number of intervals in a time; times before the epoch, and halves, are rounded toward zero."""
+    """Round a timestamp to a whole number of intervals. Halves and negative timestamps round toward zero."""
     whole = int(abs(time_ns) // interval_ns) * (-1 if time_ns < 0 else 1)
     return whole + 1 if time_ns - whole * interval_ns > interval_ns // 2 else whole
 
 
 def _resample(times_ns: list[int], values: list[float], interval_ns: int) -> list[float]:
-    """Values at every step of the interval, NaN where one is missing; the first value of a step counts."""
+    """Return one value per interval, using the first value in each interval and NaN for empty intervals."""
     at = _round_to_interval(times_ns[0], interval_ns)
     series = [values[0]]
     if _round_to_interval(times_ns[-1], interval_ns) <= at:
@@ -109,7 +110,7 @@ def _resample(times_ns: list[int], values: list[float], interval_ns: int) -> lis
 
 
 def _best_fit(series: list[float], season: int, ahead: int, cancelled: Callable[[], bool]) -> list[float]:
-    """Fitted values and the forecasts after them. Raises QueryCancelled after ``cancelled`` has returned True."""
+    """Return the fitted values followed by the forecasts. Raises QueryCancelled if ``cancelled`` returns True."""
     seasonal = season >= 2
     start = [0.0] * 4 + (_seasonal_start(series, season) if seasonal else _plain_start(series))
 
@@ -133,11 +134,11 @@ def _best_fit(series: list[float], season: int, ahead: int, cancelled: Callable[
 def search(
     series: list[float], start: list[float], epsilon: float, most_steps: int, check: Callable[[], None]
 ) -> tuple[float, list[float]]:
-    """``minimise_error`` in Python."""
+    """Find the parameters with the smallest squared error. This is the Python fallback for ``minimise_error``."""
     rest = series[1:]
 
     def distance(parameters: list[float], bound: float) -> float:
-        """Sum of squared errors, or a part of it that reaches the bound."""
+        """Return the sum of squared errors, stopping early once it reaches ``bound``."""
         check()
         return _fit(parameters, series[0], rest, bound, None)
 
@@ -151,13 +152,13 @@ except ImportError:
 
 
 def _plain_start(series: list[float]) -> list[float]:
-    """Start values of level and trend."""
+    """Return the initial level and trend for a non-seasonal model."""
     trend = 0.0 if math.isnan(series[1]) else _HALF * (series[1] - series[0])
     return [_HALF * series[0], trend]
 
 
 def _seasonal_start(series: list[float], season: int) -> list[float]:
-    """Start values of level, trend and the factors of the season."""
+    """Return the initial level, trend and seasonal factors for a seasonal model."""
     level = trend = 0.0
     for value in series[:season]:
         if not math.isnan(value):
@@ -170,20 +171,22 @@ def _seasonal_start(series: list[float], season: int) -> list[float]:
 
 
 def _forecast(parameters: list[float], first: float, size: int) -> list[float]:
-    """``size`` values from the first on; clamps the parameters and advances the season, in place."""
+    """Return ``size`` model values starting with ``first``. Modifies ``parameters`` in place, as ``_fit`` does."""
     fitted = [first]
     _fit(parameters, first, [math.nan] * (size - 1), math.nan, fitted)
     return fitted
 
 
 def _fit(parameters: list[float], first: float, rest: list[float], bound: float, fitted: list[float] | None) -> float:
-    """Sum of squared errors, which ends early when it reaches ``bound``; NaN becomes infinite.
+    """Run the model and return the sum of squared errors, or infinity if the sum is NaN.
 
-    A bound of NaN is no bound.
-
-    ``parameters``: alpha, beta, gamma and phi, each clamped to 0 … 1, level, trend, and the factors of the season, if
-    there is one. They are clamped and the season is advanced in place, unless the bound is reached. ``rest``: the
-    values after the first, NaN for an unknown one. ``fitted`` receives the fitted values.
+    Args:
+        parameters: Alpha, beta, gamma, phi, the level, the trend and any seasonal factors. The first four are clamped
+            to [0, 1] in place, and the seasonal factors are updated in place unless the bound is reached.
+        first: The first observed value.
+        rest: The remaining observed values, with NaN for unknown values.
+        bound: The sum at which to stop early, or NaN for no bound.
+        fitted: A list to which the fitted values are appended, or None.
     """
     for place in range(4):
         if parameters[place] > 1:
@@ -210,7 +213,7 @@ def _fit_without_season(
         fit = level + damped * trend
         if fitted is not None:
             fitted.append(fit)
-        if value == value:  # it is known
+        if value == value:  # not NaN
             error = fit - value
             total += error * error
             if total >= bound:
@@ -238,7 +241,7 @@ def _fit_with_season(
         ring[place] = factor
         if fitted is not None:
             fitted.append(fit)
-        if value == value:  # it is known
+        if value == value:  # not NaN
             error = fit - value
             total += error * error
             if total >= bound:
@@ -248,7 +251,7 @@ def _fit_with_season(
 
 
 def _season_factors(season: int) -> Iterator[tuple[int, int]]:
-    """For each step the season factor that is read and replaced, and the one that the forecast uses."""
+    """Return, for each step, the indices of the seasonal factor to update and of the factor to forecast with."""
     return cycle(_season_cycle(season))
 
 
@@ -258,11 +261,11 @@ def _season_cycle(season: int) -> list[tuple[int, int]]:
 
 
 def _damping(phi: float, size: int) -> list[float]:
-    """The sums phi, phi + phi, phi + phi + phi² and so on, with one more power in each step; ``size`` - 1 of them."""
+    """Return the ``size`` - 1 cumulative damping factors phi, phi + phi, phi + phi + phi², and so on."""
     count = size - 2
     distinct = count
     if 0 < phi < 1:
-        # Powers that a sum of about phi is too coarse for do not change it.
+        # Skip powers that are too small to change a floating-point sum of about phi.
         distinct = min(count, 2 + int(_PRECISION / -math.log2(phi)))
     if distinct > _MIN_VECTOR_POWERS:
         sums: list[float] = np.add.accumulate(np.array([phi, *_powers(phi, distinct)])).tolist()
@@ -272,9 +275,9 @@ def _damping(phi: float, size: int) -> list[float]:
 
 
 def _powers(base: float, count: int) -> list[float]:
-    """base¹ … baseⁿ, rounded as by Go's math.Pow, which squares. ``base`` is 0 … 1, or NaN.
+    """Return base¹ … baseⁿ, rounded like Go's math.Pow, which uses repeated squaring.
 
-    Go multiplies mantissas, which rounds alike except for results next to the smallest of all numbers.
+    ``base`` must be in [0, 1] or NaN. Go multiplies mantissas, which rounds identically except for subnormal results.
     """
     if not 0 < base < 1:
         return [base] * count
@@ -290,7 +293,7 @@ def _powers(base: float, count: int) -> list[float]:
 
 
 def _vector_powers(base: float, count: int) -> list[float]:
-    """``_powers`` with arrays, for many powers."""
+    """Compute ``_powers`` with NumPy, which is faster for many powers."""
     numbers = np.ones(count + 1)
     size = 1
     while size <= count:

@@ -1,4 +1,4 @@
-"""``integral()``: area under the points by the trapezium rule, split at bucket edges as in InfluxDB 1.x."""
+"""``integral()``: the area under a series by the trapezium rule, split at bucket edges as in InfluxDB 1.x."""
 
 from __future__ import annotations
 
@@ -15,15 +15,16 @@ from dsdbd.query.tables.table import Table
 
 
 def integral(plan: SelectPlan, call: CallPlan, table: Table) -> Table:
-    """One row per group and bucket with the area in units of ``call.arg`` ns, in ascending order.
+    """Return one row per group and bucket, in ascending order, with the area in time units of ``call.arg`` ns.
 
-    ``table``: points by group and time. Of points at one time the last counts. With GROUP BY time the line between two
-    points is cut at the end of the earlier point's bucket, and the rest belongs to the bucket of the later point, even
-    if there are buckets between. A bucket whose only point is at its start has no row. With ORDER BY time DESC areas
-    are negative and rows carry the ends of buckets.
+    ``table`` holds the points sorted by group and time. If several points share a timestamp, the last is used. With
+    GROUP BY time, the line between two points is split at the end of the earlier point's bucket, and the remainder
+    belongs to the later point's bucket, even if there are buckets in between. A bucket whose only point is at its start
+    produces no row. With ORDER BY time DESC, areas are negative and each row has the end of its bucket as its
+    timestamp.
 
-    Integers follow InfluxDB 1.6, whose formulas for integers and floats differ: after the end of a bucket the height of
-    the line at that end, and that of the previous point, are used for the rest.
+    Integers follow InfluxDB 1.6, which uses a different formula than for floats: the remainder after a bucket edge is
+    computed from the previous point's value and the line's height at the edge.
     """
     ascending = plan.ascending
     last = np.append(run_starts(table.group, table.time)[1:], len(table)) - 1
@@ -34,14 +35,14 @@ def integral(plan: SelectPlan, call: CallPlan, table: Table) -> Table:
     starts = run_starts(table.group)
     same = np.ones(len(table), dtype=np.bool_)
     same[starts] = False
-    # For each point and the previous one: whether the end of a bucket lies between them, and where.
+    # Determine whether a bucket edge lies between each point and its predecessor, and the time of that edge.
     before = np.maximum(np.arange(len(table)) - 1, 0)
     edge = end[before]
     crossing: Bools = same & ((time >= edge) if ascending else (time <= edge))
     if not plan.interval_ns and value.type is FieldType.FLOAT:
         crossing = np.zeros(len(table), dtype=np.bool_)
     left, right = _areas(time, heights, edge, crossing, before, int(call.arg), whole=value.type is FieldType.INTEGER)
-    # No area is between two time ranges.
+    # The gap between two time ranges contributes no area.
     part = np.searchsorted(range_starts(plan.ranges), time, side="right")
     inside = same & (part == part[before])
     left, right = np.where(inside, left, 0.0), np.where(inside, right, 0.0)
@@ -60,7 +61,7 @@ def integral(plan: SelectPlan, call: CallPlan, table: Table) -> Table:
 
 
 def _bucket_edges(plan: SelectPlan, time: Int64s, kind: FieldType) -> tuple[Int64s, Int64s]:
-    """Row time and edge of the bucket of each point."""
+    """Return, for each point, the timestamp of its bucket's result row and the far edge of the bucket."""
     if plan.interval_ns:
         begin, end = plan.bucket_bounds(time)
         return (begin, end) if plan.ascending else (end, begin)
@@ -76,7 +77,10 @@ def _bucket_edges(plan: SelectPlan, time: Int64s, kind: FieldType) -> tuple[Int6
 def _areas(
     time: Int64s, heights: Any, edge: Int64s, crossing: Bools, before: Int64s, unit_ns: int, *, whole: bool
 ) -> tuple[Any, Any]:
-    """Areas between each point and the previous one, up to the edge and after it; 0 and all without a crossing."""
+    """Return the area between each point and its predecessor, split into the parts before and after the bucket edge.
+
+    If no edge is crossed, the first part is 0 and the second part is the whole area.
+    """
     since, old, new = time[before], heights[before], heights
     cut = crossing & (since != edge)
     with np.errstate(all="ignore"):

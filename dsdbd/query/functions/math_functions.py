@@ -1,4 +1,4 @@
-"""Functions of single values (``abs``, ``pow`` …), computed as in InfluxDB 1.6."""
+"""Scalar math functions such as ``abs`` and ``pow``, computed as in InfluxDB 1.6."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ARGUMENT_COUNTS: dict[str, int] = {
     **dict.fromkeys(("sqrt", "ceil", "floor", "round"), 1),
     **dict.fromkeys(("log", "pow", "atan2"), 2),
 }
-"""All functions and their numbers of arguments."""
+"""The number of arguments of each math function."""
 
 _KEEP_INTEGERS = frozenset({"abs", "ceil", "floor", "round"})
 _UNARY: dict[str, Any] = {
@@ -36,12 +36,12 @@ _UNARY: dict[str, Any] = {
 
 
 def result_is_integer(name: str, *, integer_arguments: bool) -> bool:
-    """Whether the function returns integers for integers."""
+    """Return True if the math function returns an integer for the given kind of arguments."""
     return integer_arguments and name in _KEEP_INTEGERS
 
 
 def apply(name: str, args: list[Any], integer_arguments: bool) -> tuple[Any, bool, Bools | None]:
-    """Values (float64 or int64), whether they are integers, and where they are defined (None: everywhere)."""
+    """Apply a math function and return (values, whether they are integers, validity mask or None if all valid)."""
     is_integer = result_is_integer(name, integer_arguments=integer_arguments)
     if is_integer:
         return (np.abs(args[0]) if name == "abs" else args[0]), True, None
@@ -54,7 +54,7 @@ def apply(name: str, args: list[Any], integer_arguments: bool) -> tuple[Any, boo
         elif name == "atan2":
             values = np.arctan2(floats[0], floats[1])
         elif name == "round":
-            # Halves away from zero; adding 0.5 before truncating would round 0.49999999999999994 up.
+            # Round halves away from zero. Adding 0.5 before truncating would round 0.49999999999999994 up.
             whole = np.trunc(floats[0])
             values = whole + np.where(np.abs(floats[0] - whole) >= 0.5, np.copysign(1.0, floats[0]), 0.0)
         else:
@@ -64,7 +64,7 @@ def apply(name: str, args: list[Any], integer_arguments: bool) -> tuple[Any, boo
 
 
 def ieee_divide(numerator: float, denominator: float) -> float:
-    """Divide as Go and IEEE 754 do: division by zero gives infinity or NaN."""
+    """Divide with Go and IEEE 754 semantics: division by zero returns infinity or NaN."""
     if denominator:
         return numerator / denominator
     if numerator == 0 or math.isnan(numerator):

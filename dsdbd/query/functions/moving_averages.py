@@ -1,8 +1,8 @@
-"""Exponential moving averages and the market indicators based on them.
+"""Exponential moving averages and the technical analysis indicators based on them.
 
-Every value depends on all previous ones and amplifies rounding, so values are computed one after the other, with the
-operations of InfluxDB 1.7, which took them from the library gota. The warm-up defines an average before it has seen a
-full period: ``exponential`` starts with greater weights for new values, ``simple`` with the plain mean.
+Each value depends on all previous values and amplifies rounding errors, so values are computed sequentially with the
+same operations as InfluxDB 1.7, which uses the gota library. The warm-up type defines an average before it has seen a
+full period: ``exponential`` gives new values larger weights at first, and ``simple`` uses the arithmetic mean.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from dsdbd.query.tables.sorting import run_lengths, run_starts
 from dsdbd.query.tables.table import Table
 
 _CHUNK_VALUES = 4096
-"""Number of values converted to Python floats at once."""
+"""The number of values converted to Python floats per batch."""
 _FAST, _SLOW = 2.0 / (2.0 + 1.0), 2.0 / (30.0 + 1.0)
-"""Weights of averages over 2 and over 30 values; the weight of Kaufman's adaptive average lies between them."""
+"""The smoothing factors for periods of 2 and 30, which bound the factor of Kaufman's adaptive moving average."""
 _DROP_INFINITE = frozenset(
     {"triple_exponential_derivative", "kaufmans_efficiency_ratio", "kaufmans_adaptive_moving_average"}
 )
@@ -46,7 +46,7 @@ def indicator(transform: Transform, table: Table) -> Table:
 
 
 def values_held_back(transform: Transform) -> int:
-    """Number of values that an average or indicator needs before its first result."""
+    """Return the number of values that an average or indicator consumes before it produces its first result."""
     period = transform.arg
     if transform.second >= 0:
         return transform.second
@@ -66,7 +66,7 @@ def values_held_back(transform: Transform) -> int:
 
 
 def _new_indicator(transform: Transform) -> Callable[[float], float]:
-    """Function that adds a value and returns the indicator."""
+    """Return a stateful function that takes the next value and returns the updated indicator."""
     period, simple = transform.arg, transform.warmup == "simple"
     match transform.name:
         case "exponential_moving_average":
@@ -87,7 +87,7 @@ def _new_indicator(transform: Transform) -> Callable[[float], float]:
 
 
 class Average:
-    """An exponential moving average; ``weight`` of a new value after the warm-up, 2 / (period + 1) if None."""
+    """An exponential moving average. ``weight`` is the smoothing factor after warm-up (default 2 / (period + 1))."""
 
     __slots__ = ("_count", "_period", "_simple", "_weight", "last")
 
@@ -99,7 +99,7 @@ class Average:
 
     @property
     def ready(self) -> bool:
-        """Whether an average of this average may start."""
+        """True once this average has warmed up enough to be used as the input of another average."""
         return not self._simple or self._count == self._period
 
     def add(self, value: float) -> float:
@@ -120,7 +120,7 @@ class Average:
 
 
 class _MultipleAverage:
-    """The double or triple exponential moving average, which lags less than a single one."""
+    """A double or triple exponential moving average, which lags less than a single exponential average."""
 
     __slots__ = ("_first", "_second", "_third")
 
@@ -187,7 +187,7 @@ class _EfficiencyRatio:
         self._noise = 0.0
         self._at = 0
         self.seen = 0
-        """Number of values so far, up to one more than the period."""
+        """The number of values added so far, capped at the period plus one."""
 
     @property
     def newest(self) -> float:
@@ -207,7 +207,7 @@ class _EfficiencyRatio:
 
 
 class _AdaptiveAverage:
-    """Kaufman's adaptive moving average, which follows faster when the efficiency ratio is high."""
+    """Kaufman's adaptive moving average, which tracks the input more closely when the efficiency ratio is high."""
 
     __slots__ = ("_last", "_period", "_ratio")
 
@@ -224,7 +224,7 @@ class _AdaptiveAverage:
 
 
 class _ChandeOscillator:
-    """The Chande momentum oscillator: gains minus losses over the period, in percent of their sum."""
+    """The Chande momentum oscillator: gains minus losses over the period, as a percentage of their sum."""
 
     __slots__ = ("_at", "_down", "_steps", "_up", "_values")
 

@@ -1,7 +1,7 @@
-"""Minimises a function without derivatives by the simplex method of Nelder and Mead (1965).
+"""Derivative-free minimisation with the Nelder-Mead simplex method (1965).
 
-The variant is that of InfluxDB 1.x, step for step, after M. F. Hutt, because the result depends on where the search
-stops.
+The implementation follows InfluxDB 1.x (which is based on M. F. Hutt's) step for step, because the result depends on
+where the search stops.
 """
 
 from __future__ import annotations
@@ -21,13 +21,14 @@ Function = Callable[[list[float], float], float]
 def minimise(
     function: Function, start: list[float], epsilon: float, most_steps: int = MAX_STEPS
 ) -> tuple[float, list[float]]:
-    """Smallest value found near ``start``, and its point.
+    """Search for a minimum near ``start``, and return the function value and the point.
 
-    The search stops when the values at the corners differ by less than ``epsilon``, or after ``most_steps``.
+    The search stops when the standard deviation of the values at the simplex vertices falls below ``epsilon``, or after
+    ``most_steps`` steps.
 
-    ``function`` may change its point in place; the changed point is then the one that was evaluated. Its second
-    argument is a bound: once the value reaches it, any value from the bound on may be returned, and the point is
-    discarded. Exceptions end the search. It must not return NaN.
+    ``function`` receives a point and a bound, and must not return NaN. It may modify the point in place, in which case
+    the modified point is treated as the evaluated point. Once its value reaches the bound, it may return any value at
+    or above the bound, and the point is discarded. Exceptions abort the search.
     """
     size = len(start)
     root = math.sqrt(size + 1)
@@ -51,12 +52,12 @@ def minimise(
 
 
 def _sequential_sum(numbers: Iterable[float]) -> float:
-    """Sum that rounds after each number; ``sum`` is faster, but rounds differently from Python 3.12 on."""
+    """Sum floats with rounding after each addition. Since Python 3.12, ``sum`` rounds differently."""
     return sum(numbers, 0.0) if sys.version_info < (3, 12) else reduce(add, numbers, 0.0)
 
 
 def _step(function: Function, corners: list[list[float]], values: list[float]) -> None:
-    """Reflect, expand or contract the worst corner, or shrink all corners toward the best."""
+    """Reflect, expand or contract the worst vertex, or shrink the simplex toward the best vertex."""
     size = len(corners) - 1
     low, high = min(values), max(values)
     least, worst = values.index(low), values.index(high)
@@ -74,7 +75,7 @@ def _step(function: Function, corners: list[list[float]], values: list[float]) -
             corners[worst], values[worst] = stretched, further
         else:
             corners[worst], values[worst] = list(reflected), value
-    # When all corners are alike the second worst is the worst too, and has moved by now.
+    # If all vertices have equal values, the second-worst vertex is also the worst and has already moved.
     if value < values[second]:
         return
     if value < values[worst]:
@@ -89,7 +90,7 @@ def _step(function: Function, corners: list[list[float]], values: list[float]) -
 
 
 def _shrink(function: Function, corners: list[list[float]], values: list[float], places: tuple[int, int, int]) -> None:
-    """Move all corners half way to the best; only the two worst are evaluated again."""
+    """Move all vertices halfway toward the best vertex, and re-evaluate only the two worst."""
     least, worst, second = places
     best = corners[least]
     for corner, other in enumerate(corners):

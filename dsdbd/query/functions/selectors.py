@@ -1,8 +1,8 @@
-"""Selectors that return several points of a bucket: ``top``, ``bottom`` and ``sample``.
+"""The selectors that return several points per bucket: ``top``, ``bottom`` and ``sample``.
 
-Points are ordered independently of the shard they are in, so the best points of some shards can be merged into the best
-of all. ``top`` and ``bottom`` order by value, equal values by time, the earlier first. A sample consists of the points
-with the smallest hashes of series, time and a seed: every set of points of its size is equally likely (bottom-k
+The ranking of a point does not depend on its shard, so each shard's best points can be merged into the overall best.
+``top`` and ``bottom`` rank by value and prefer the earlier point on a tie. ``sample`` selects the points with the
+smallest hashes of series, timestamp and a seed, so every subset of the requested size is equally likely (bottom-k
 sampling; Cohen and Kaplan, "Summarizing data using bottom-k sketches", 2007).
 """
 
@@ -38,10 +38,11 @@ def select_points(
     apart: Sequence[Any],
     runs: Int64s | None = None,
 ) -> Int64s:
-    """Positions of the points that a call selects; all arrays have n points as in Table.
+    """Return the indices of the points that a ``top``, ``bottom`` or ``sample`` call selects.
 
-    ``apart``: an integer per point for each tag that separates points; each combination has one candidate. ``runs``:
-    int64[r], first points of the runs of one series and bucket, if the points are grouped in such runs.
+    The arrays have one entry per point, as in ``Table``. ``apart`` holds the value codes of each tag argument of the
+    call; only the best point for each combination of tag values is a candidate. If the points are grouped into runs of
+    one series and bucket, ``runs`` holds the first point of each run.
     """
     weight = (
         _sample_hashes(call.seed, series_keys, series, time)
@@ -61,12 +62,12 @@ def select_points(
 
 
 def _candidates(call: CallPlan, weight: Any, runs: Int64s) -> Int64s:
-    """Positions without the points of long runs that cannot be selected."""
+    """Return the indices of the candidate points, pruning points in long runs that cannot be selected."""
     max_points = 1 if call.apart else int(call.arg)
     lengths = run_lengths(runs, len(weight))
     long = np.flatnonzero(lengths > max(_LONG_RUN, 4 * max_points))
     keep = np.ones(len(weight), dtype=np.bool_)
-    # Runs are long, so finding the limit of each costs less than sorting them all.
+    # For long runs, finding each run's threshold is cheaper than sorting all points.
     for start, length in zip(runs[long].tolist(), lengths[long].tolist(), strict=True):
         part = weight[start : start + length]
         np.less_equal(part, np.partition(part, max_points - 1)[max_points - 1], out=keep[start : start + length])
@@ -74,7 +75,7 @@ def _candidates(call: CallPlan, weight: Any, runs: Int64s) -> Int64s:
 
 
 def merge(call: CallPlan, table: Table) -> Table:
-    """Select again among the rows of several parts; sorted by group, bucket and time."""
+    """Repeat the selection on concatenated partial results, and sort the points by group, bucket and time."""
     apart = [_text_codes(table.columns[f"b{place}"]) for place in range(len(call.apart))]
     value = table.columns["value"]
     rows = select_points(call, table.group, table.bucket, table.time, table.series, table.series_keys, value, apart)
@@ -82,45 +83,45 @@ def merge(call: CallPlan, table: Table) -> Table:
 
 
 def sort_points(call: CallPlan, table: Table, rank: Int64s) -> Table:
-    """Sort selected points by group, bucket and time, those of equal time by value, the best first.
+    """Sort selected points by group, bucket and time, breaking ties by value with the best value first.
 
-    ``rank``: numbers that sort as the values do, for samples.
+    ``rank`` holds the sort keys of the values and is only used for ``sample``.
     """
     weight = rank if call.function == "sample" else _value_weights(call, table.columns["value"])
     return table.take(np.lexsort((table.series, weight, table.time, table.bucket, table.group)))
 
 
 def _value_weights(call: CallPlan, value: Column) -> Any:
-    """Numbers that ascend from the best value to the worst."""
+    """Return sort keys that order the values from best to worst."""
     if call.function == "bottom":
         return value.values
     return ~value.values if value.values.dtype == np.int64 else -value.values
 
 
 def _text_codes(column: Column) -> Any:
-    """An integer for each distinct text, -1 for a missing one."""
+    """Return a dictionary code for each string in the column, with -1 for missing values."""
     texts = decode_dictionary(column).to_arrow().dictionary_encode()
     return texts.indices.fill_null(-1).to_numpy()
 
 
 def _sample_hashes(seed: int, series_keys: Any, series: Int32s, time: Int64s) -> Any:
-    """Hash of each point, uint64[n]."""
+    """Return a uint64 hash of each point's series and timestamp, mixed with ``seed``."""
     series_hashes = _key_hashes(series_keys)[series]
-    # Products of hashes are meant to be cut to 64 bits.
+    # The multiplications intentionally wrap around at 64 bits.
     with np.errstate(over="ignore"):
         mixed = _mix_bits(time.astype(np.uint64) ^ np.uint64(seed * _GOLDEN_RATIO_64 % (1 << 64)))
         return _mix_bits(series_hashes + mixed * np.uint64(_GOLDEN_RATIO_64))
 
 
 def _mix_bits(numbers: Any) -> Any:
-    """The last steps of SplitMix64 (Steele, Lea, Flood, "Fast splittable pseudorandom number generators", 2014)."""
+    """Apply the SplitMix64 finaliser (Steele, Lea, Flood: Fast splittable pseudorandom number generators, 2014)."""
     numbers = (numbers ^ (numbers >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)
     numbers = (numbers ^ (numbers >> np.uint64(27))) * np.uint64(0x94D049BB133111EB)
     return numbers ^ (numbers >> np.uint64(31))
 
 
 def _key_hashes(series_keys: Any) -> Any:
-    """Hash of each series key, uint64: the sum of its bytes, each multiplied by a random number for its position."""
+    """Hash each series key as the uint64 sum of its bytes, each weighted by a pseudorandom number for its offset."""
     hashes = np.zeros(len(series_keys), dtype=np.uint64)
     for start in range(0, len(series_keys), _CHUNK_KEYS):
         keys = series_keys[start : start + _CHUNK_KEYS].cast(pa.binary())

@@ -1,4 +1,4 @@
-"""Transformations of a sequence of points: derivative, difference, moving average and the like, over whole tables."""
+"""Vectorised transformations of a sequence of points, such as derivative, difference and moving average."""
 
 from __future__ import annotations
 
@@ -33,17 +33,17 @@ EXPONENTIAL_AVERAGES = frozenset(
 KAUFMAN_INDICATORS = frozenset({"kaufmans_efficiency_ratio", "kaufmans_adaptive_moving_average"})
 INDICATORS = EXPONENTIAL_AVERAGES | KAUFMAN_INDICATORS | {"chande_momentum_oscillator"}
 TRANSFORMS = _RATES | DIFFERENCES | INDICATORS | FORECASTS | {"elapsed", "moving_average"}
-"""All functions that map a sequence of points to another."""
+"""The names of all functions that transform a sequence of points into another sequence."""
 _ONE_POINT_PER_TIME = _RATES | DIFFERENCES - {"cumulative_sum"}
 
 
 def apply_transform(
     plan: SelectPlan, transform: Transform, table: Table, cancelled: Callable[[], bool] = never_cancelled
 ) -> Table:
-    """Transform a table, whose rows are grouped and in the direction of the answer, as are those of the result.
+    """Apply a transformation to a table. Input and output rows are grouped and in result order.
 
-    Rows without a value are dropped. Of points at one time derivative and difference use only the first. Raises
-    QueryCancelled soon after ``cancelled`` has returned True.
+    Rows without a value are dropped. If several points share a timestamp, derivatives and differences use only the
+    first. Raises QueryCancelled soon after ``cancelled`` returns True.
     """
     value = table.columns["value"]
     if value.valid is not None:
@@ -65,7 +65,7 @@ def apply_transform(
 
 
 def _same_group(table: Table) -> Bools:
-    """For each row except the first, whether the previous row is in the same group."""
+    """Return, for each row except the first, whether the previous row is in the same group."""
     same: Bools = table.group[1:] == table.group[:-1]
     return same
 
@@ -90,7 +90,7 @@ def _differences(plan: SelectPlan, transform: Transform, table: Table) -> Table:
         with np.errstate(all="ignore"):
             column = Column(FieldType.FLOAT, change / (np.abs(elapsed_ns) / unit))
     if transform.name.startswith("non_negative"):
-        keep = keep & ~(column.values < 0)  # NaN stays, as in InfluxDB 1.x
+        keep = keep & ~(column.values < 0)  # NaN is kept, as in InfluxDB 1.x
     return rows.with_columns({"value": column}).where(keep)
 
 
@@ -114,7 +114,7 @@ def _moving_average(table: Table, window: int) -> Table:
     means = sums / window
     odd = ~np.isfinite(values)
     if bool(odd.any()):
-        # InfluxDB 1.x updates a running sum, which stays NaN after a value that is not finite.
+        # InfluxDB 1.x keeps a running sum, which remains NaN after any non-finite value.
         before = np.concatenate([[0], np.cumsum(odd)])
         group_starts = ends - place[ends]
         means[before[ends - (window - 1)] > before[group_starts]] = np.nan
@@ -124,6 +124,6 @@ def _moving_average(table: Table, window: int) -> Table:
 def _cumulative_sum(table: Table) -> Table:
     starts = run_starts(table.group)
     value = table.columns["value"]
-    # A running sum restarts at each group; subtracting one global sum from another would lose digits.
+    # Sum each group separately, because subtracting offsets from one global running sum would lose precision.
     parts = [np.cumsum(part) for part in np.split(value.values, starts[1:])]
     return table.with_columns({"value": Column(value.type, np.concatenate(parts))})

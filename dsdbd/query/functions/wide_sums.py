@@ -1,7 +1,7 @@
-"""Sums and differences of int64 that do not fit: their wrapped value, and the multiple of 2**64 that it is missing.
+"""Overflow-safe int64 sums and differences, represented as a wrapped value plus a multiple of 2**64.
 
-Numpy's integers wrap around, so a sum is right up to a multiple of 2**64. A sum of the same values as floats is wrong
-in its last digits only, and so tells which multiple that is.
+NumPy integers wrap around, so a sum is correct modulo 2**64. The floating-point sum of the same values is only inexact
+in its last digits, so it identifies the missing multiple.
 """
 
 from __future__ import annotations
@@ -14,27 +14,27 @@ from dsdbd.model.columns import Int64s
 
 _RANGE = 2.0**64
 _EXACT = 1 << 53
-"""Integers below it are floats without rounding."""
+"""Integers below this magnitude convert to floats exactly."""
 
 
 def may_wrap(values: Int64s, count: int) -> bool:
-    """Whether a sum of ``count`` of these values may not fit."""
+    """Return True if a sum of ``count`` of the given values could overflow int64."""
     return bool(len(values)) and max(int(values.max()), -int(values.min())) * count >= 1 << 63
 
 
 def missing_multiples(wrapped: Int64s, rounded: Any) -> Int64s:
-    """The multiples of 2**64 that wrapped values are missing; ``rounded``: the same values, computed as floats."""
+    """Return how many multiples of 2**64 each wrapped value has lost, given the same results computed as floats."""
     multiples: Int64s = np.rint((rounded - wrapped) / _RANGE).astype(np.int64)
     return multiples
 
 
 def as_floats(wrapped: Int64s, rounded: Any) -> Any:
-    """Wrapped values as floats, exact where they fit."""
+    """Convert wrapped int64 results to floats, restoring the multiples of 2**64 that were lost to overflow."""
     return wrapped + missing_multiples(wrapped, rounded) * _RANGE
 
 
 def means(wrapped: Int64s, multiples: Int64s | None, counts: Int64s) -> Any:
-    """Mean of each sum, as a float64[n] that lies between the least and the greatest value; counts are positive."""
+    """Divide wide sums by their positive counts, so that rounding keeps each mean within the range of its inputs."""
     found = wrapped / counts
     large = (wrapped >= _EXACT) | (wrapped <= -_EXACT)
     if multiples is not None:
@@ -43,6 +43,6 @@ def means(wrapped: Int64s, multiples: Int64s | None, counts: Int64s) -> Any:
     if len(rows):
         above = [0] * len(rows) if multiples is None else multiples[rows].tolist()
         sums = zip(wrapped[rows].tolist(), above, counts[rows].tolist(), strict=True)
-        # Python divides integers of any size with one rounding.
+        # Python's integer division is correctly rounded for operands of any size.
         found[rows] = [(low + (high << 64)) / count for low, high, count in sums]
     return found

@@ -1,8 +1,8 @@
-"""Encodes answers as streams of Arrow record batches, which programs read without parsing text.
+"""Encoding of query results as Arrow IPC streams, which clients can read without parsing text.
 
-Every statement has a stream of its own, and a further one where its columns change. The first column, ``name``, has the
-measurement, then come the tags of GROUP BY and the columns of the answer. The metadata of a column says which of these
-it is (``dsdb.role``), because a tag and a field may have the same name.
+Each statement has a separate stream, and a new stream starts whenever the columns change. The first column, ``name``,
+holds the measurement. It is followed by the GROUP BY tags and the result columns. The ``dsdb.role`` metadata identifies
+the kind of each column, because a tag and a field may have the same name.
 """
 
 from __future__ import annotations
@@ -26,33 +26,33 @@ _TEXTS = pa.dictionary(pa.int32(), pa.string())
 
 
 class ArrowDocument:
-    """Writes an answer part by part. A stream that was begun has no place for an error."""
+    """Writes a query response incrementally as Arrow IPC streams. The format cannot report errors mid-stream."""
 
     can_tell_errors = False
 
     def __init__(self, *, epoch: str | None = None) -> None:
-        del epoch  # times have a type of their own
+        del epoch  # Arrow has a timestamp type
         self._statement = 0
         self._sink = io.BytesIO()
         self._writer: Any = None
         self._schema: Any = None
 
     def begin(self, statement_id: int, messages: Sequence[tuple[str, str]] = ()) -> bytes:
-        """Begin the result of a statement; writes nothing."""
+        """Start the result of a statement. Produces no output."""
         del messages
         self._statement = statement_id
         return b""
 
     def mark(self) -> None:
-        """Mark this position, the beginning of a statement's rows, for ``back``."""
+        """Mark the start of a statement's rows as the position that ``back`` rolls back to."""
 
     def back(self) -> None:
-        """Return to the marked position: the caller discards the text written since then."""
+        """Roll back to the marked position. The caller must discard the output written since the mark."""
         self._writer = self._schema = None
         self._take()
 
     def part(self, part: AnswerPart) -> Iterator[bytes]:
-        """Write more rows; every series or block becomes a record batch."""
+        """Encode the next part of the result, with one record batch per series or block."""
         for rows in part.series:
             batch = _record_batch(rows)
             self._open(batch.schema)
@@ -60,9 +60,9 @@ class ArrowDocument:
             yield self._take()
 
     def end(self, error: str | None = None, *, partial: bool = False) -> bytes:
-        """End the result of a statement. One without rows has a stream without columns.
+        """Finish the result of a statement. An empty result is written as a stream without columns.
 
-        Raises RequestError for a failed statement: the format has no place for its error.
+        Raises RequestError if the statement failed, because the format cannot represent errors.
         """
         del partial
         if error is not None:
@@ -73,11 +73,11 @@ class ArrowDocument:
         return self._take()
 
     def pieces(self) -> Iterator[bytes]:
-        """The remaining text, which is empty."""
+        """Yield the remaining output, which is always empty for Arrow."""
         yield b""
 
     def _open(self, schema: Any) -> None:
-        """Begin a stream, unless the open one has the same columns."""
+        """Start a new stream, unless the current stream has the same schema."""
         if self._writer is not None and schema.equals(self._schema, check_metadata=True):
             return
         self._close()
@@ -98,7 +98,7 @@ class ArrowDocument:
 
 
 def _record_batch(rows: SeriesRows | SeriesBlock) -> Any:
-    """The rows with a column for their measurement and one for each tag."""
+    """Convert rows to a record batch with additional columns for the measurement and each tag."""
     fields, arrays = [], []
     for role, title, texts in _key_columns(rows):
         fields.append(_field(title, _TEXTS, role))
@@ -120,14 +120,14 @@ def _field(title: str, arrow_type: Any, role: str) -> Any:
 
 
 def _values(column: Column) -> Any:
-    """The values as an array whose type depends on the type of the column only."""
+    """Convert a column to an Arrow array whose type depends only on the field type, not on the encoding."""
     if is_string_list(column):
         return column.values
     return column.to_arrow().cast(ARROW_TYPES[column.type])
 
 
 def _key_columns(rows: SeriesRows | SeriesBlock) -> Iterator[tuple[str, str, Any]]:
-    """Role, title and values of the columns for the measurement and the tags."""
+    """Yield the role, name and values of the measurement column and of each tag column."""
     if isinstance(rows, SeriesRows):
         codes = np.zeros(len(rows), dtype=np.int32)
         yield "measurement", "name", _texts(pa.array([rows.name]), codes)
@@ -141,12 +141,12 @@ def _key_columns(rows: SeriesRows | SeriesBlock) -> Iterator[tuple[str, str, Any
 
 
 def _spread(codes: Int32s, lengths: Int64s) -> Int32s:
-    """The code of each series for each of its rows."""
+    """Repeat each series' dictionary code for each of its rows."""
     return np.repeat(codes, lengths)
 
 
 def _texts(texts: Any, codes: Int32s, absent: str | None = None) -> Any:
-    """A dictionary array with the texts that ``codes`` use; ``absent`` is the text that stands for no value."""
+    """Build a dictionary array with only the strings that ``codes`` references. The value ``absent`` becomes null."""
     used, places = np.unique(codes, return_inverse=True)
     few = texts.take(pa.array(used))
     if absent is None:

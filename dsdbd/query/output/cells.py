@@ -1,4 +1,4 @@
-"""Text of cells: floats and strings as Go's encoding/json and InfluxDB's CSV write them."""
+"""Formatting of result cells, matching Go's encoding/json and InfluxDB's CSV output for floats and strings."""
 
 from __future__ import annotations
 
@@ -40,13 +40,13 @@ _NEEDS_QUOTES = r'[,"\r\n]|^\\\.$|^\s'
 _encode = msgspec.json.Encoder().encode
 _BOOLEANS = np.array([b"false", b"true"])
 _MIN_PLAIN, _MAX_PLAIN = 1e-4, 1e15
-"""Range of floats that the JSON encoder writes without an exponent, as Go does."""
+"""The range of floats that msgspec's JSON encoder writes without an exponent, as Go does."""
 _MAX_SHARED_TEXTS = 1 << 16
-"""Maximum number of distinct strings whose cells are made once for the whole column."""
+"""The maximum dictionary size for which a column's distinct strings are formatted once, up front."""
 
 
 class CellStyle(msgspec.Struct, frozen=True):
-    """Text of missing values, floats, strings and lists in a format: JSON or CSV."""
+    """The rules for formatting missing values, floats, strings and lists in an output format (JSON or CSV)."""
 
     missing: bytes
     exponents: bool
@@ -55,17 +55,17 @@ class CellStyle(msgspec.Struct, frozen=True):
 
 
 class Cells(Protocol):
-    """The text of a column."""
+    """The interface of a formatter for the cells of one column."""
 
     def width(self, start: int, stop: int) -> int:
-        """Estimated bytes of the widest cell in some rows."""
+        """Return the estimated size in bytes of the widest cell in rows ``start`` to ``stop``."""
 
     def parts(self, start: int, stop: int) -> list[Part]:
-        """Cells of some rows."""
+        """Format the cells in rows ``start`` to ``stop`` as fixed-width parts."""
 
 
 class CellTexts:
-    """Text of a column's cells; distinct strings are encoded once."""
+    """Formats the cells of one column, encoding each distinct string only once."""
 
     def __init__(self, column: Column, style: CellStyle) -> None:
         self._column = column
@@ -80,7 +80,7 @@ class CellTexts:
             self._distinct_cells = self._encode_distinct(column.values.dictionary)
 
     def width(self, start: int, stop: int) -> int:
-        """Estimated bytes of the widest cell in some rows."""
+        """Return the estimated size in bytes of the widest cell in rows ``start`` to ``stop``."""
         if self._column.type is not FieldType.STRING:
             return 32
         if self._list_cells is not None:
@@ -91,7 +91,7 @@ class CellTexts:
         return 6 * longest_text(values.dictionary if is_dictionary(self._column) else values) + 8
 
     def parts(self, start: int, stop: int) -> list[Part]:
-        """Cells of some rows."""
+        """Format the cells in rows ``start`` to ``stop`` as fixed-width parts."""
         column, style = self._column, self._style
         if self._list_cells is not None:
             return [self._list_cells[start:stop]]
@@ -108,7 +108,7 @@ class CellTexts:
         return parts if valid is None or bool(valid.all()) else blank_cells(parts, ~valid, style.missing)
 
     def _encode_distinct(self, texts: Any) -> Part:
-        """Cells of distinct strings, followed by that of a missing value."""
+        """Format distinct strings as a lookup table whose last entry represents a missing value."""
         return fixed_width(pa.concat_arrays([self._style.strings(texts), pa.array([self._style.missing], pa.string())]))
 
     def _string_part(self, values: Any, valid: Any) -> Part:
@@ -123,7 +123,7 @@ class CellTexts:
 
 
 def float_parts(values: Any, *, exponents: bool = True) -> list[Part]:
-    """Cells of floats, with the text of ``float_texts``."""
+    """Format floats as fixed-width parts, with the same output as ``float_texts``."""
     parts, others = short_decimal_parts(values)
     if others is None:
         return parts
@@ -142,7 +142,7 @@ def float_parts(values: Any, *, exponents: bool = True) -> list[Part]:
 
 
 def time_parts(times_ns: Int64s, unit_ns: int | None, timezone: str = "") -> list[Part]:
-    """Cells of times: numbers in a unit, or quoted RFC3339 in a time zone or UTC."""
+    """Format timestamps as integers in ``unit_ns`` or, if it is None, as quoted RFC 3339 in ``timezone`` or UTC."""
     if unit_ns is not None:
         return integer_parts(scaled_times(times_ns, unit_ns))
     if timezone:
@@ -152,10 +152,10 @@ def time_parts(times_ns: Int64s, unit_ns: int | None, timezone: str = "") -> lis
 
 
 def float_texts(values: Any, *, exponents: bool = True) -> Any:
-    """Shortest decimal text that parses into the same float, as Go's encoding/json writes it; an Arrow array.
+    """Format floats as the shortest decimals that round-trip, like Go's encoding/json, and return an Arrow array.
 
-    Floats below 1e-6 and from 1e21 on have an exponent; with ``exponents=False`` (CSV) none has. JSON writes infinite
-    values as null.
+    Magnitudes below 1e-6 or of at least 1e21 use an exponent, unless ``exponents`` is False (for CSV). In JSON,
+    non-finite values are written as null.
     """
     texts = arrow_texts(np.ascontiguousarray(values, dtype=np.float64))
     size = np.abs(values)
@@ -176,14 +176,14 @@ def float_texts(values: Any, *, exponents: bool = True) -> Any:
 
 
 def floats_for_encoder(values: Any) -> list[Any]:
-    """Prepare floats for the JSON encoder, so that it writes the text of ``float_texts``.
+    """Prepare floats for msgspec's JSON encoder so that its output matches ``float_texts``.
 
-    The encoder writes usual floats with the same shortest digits as Go. Others are replaced by their text: integral
-    ones, to which it would append ".0", and very large and very small ones.
+    The encoder writes most floats with the same shortest digits as Go. The exceptions are preformatted: whole numbers,
+    to which the encoder would append ".0", and very large or very small numbers.
     """
     prepared: list[Any] = values.tolist()
     size = np.abs(values)
-    # Not a number has no text; it is missing, and its place here does not matter.
+    # NaN represents a missing value, so it does not matter how NaN is classified here.
     usual = (size >= _MIN_PLAIN) & (size < _MAX_PLAIN) & (np.trunc(values) != values)
     if not usual.all():
         for place in np.flatnonzero(~usual).tolist():
@@ -192,7 +192,7 @@ def floats_for_encoder(values: Any) -> list[Any]:
 
 
 def float_text(value: float) -> str:
-    """Text of one float in JSON, as ``float_texts`` writes it."""
+    """Format a single float for JSON, with the same output as ``float_texts``."""
     if not math.isfinite(value):
         return "null"
     text = repr(value)
@@ -215,7 +215,7 @@ def json_string(text: str) -> str:
 
 
 def json_strings_of_list(texts: list[str]) -> list[str]:
-    """Return ``json_string`` of each string, which is fast if none of them needs an escape."""
+    """Apply ``json_string`` to each string, with a fast path if no string needs escaping."""
     if _ESCAPED_CHARACTER.search("".join(texts)):
         return list(map(json_string, texts))
     return [f'"{text}"' for text in texts]
@@ -227,13 +227,13 @@ def json_string_list(texts: list[str]) -> str:
 
 
 def _csv_string_list(texts: list[str]) -> str:
-    """Strings joined by commas, quoted where CSV requires it."""
+    """Join strings with commas, and quote the result if CSV requires it."""
     text: str = csv_strings(pa.array([",".join(texts)], pa.string()))[0].as_py()
     return text
 
 
 def json_strings(texts: Any) -> Any:
-    """``json_string`` for an Arrow string array; nulls stay."""
+    """Apply ``json_string`` to each entry of an Arrow string array, preserving nulls."""
     quoted = pc.binary_join_element_wise('"', texts, '"', "")
     odd = pc.fill_null(pc.match_substring_regex(texts, _NEEDS_ESCAPE), False)
     if not pc.any(odd).as_py():
@@ -243,7 +243,7 @@ def json_strings(texts: Any) -> Any:
 
 
 def csv_strings(texts: Any) -> Any:
-    """Quote the strings of an Arrow array where CSV requires it; nulls stay."""
+    """Quote the strings in an Arrow array that CSV requires to be quoted, preserving nulls."""
     odd = pc.fill_null(pc.match_substring_regex(texts, _NEEDS_QUOTES), False)
     if not pc.any(odd).as_py():
         return texts
@@ -251,7 +251,7 @@ def csv_strings(texts: Any) -> Any:
 
 
 def scaled_times(times_ns: Int64s, unit_ns: int) -> Int64s:
-    """Convert times to another unit, truncated toward zero as by Go."""
+    """Convert nanosecond timestamps to another unit, truncating toward zero as Go does."""
     if unit_ns == 1:
         return times_ns
     return np.where(times_ns < 0, times_ns + (unit_ns - 1), times_ns) // unit_ns

@@ -1,4 +1,4 @@
-"""Columns as the buffers that the compiled writer of rows reads."""
+"""Conversion of result columns to the buffers that the compiled row writer reads."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from dsdbd.model.field_type import FieldType
 from dsdbd.query.tables.column_ops import is_dictionary
 
 Buffers = tuple[str, Any, Any, Any, Any, int, int]
-"""As in ``compiled_rows.RowWriter``."""
+"""The buffers of one column, in the format that ``compiled_rows.RowWriter`` documents."""
 _STRING = pa.string()
 _NO_TEXT = np.zeros(1, dtype=np.int32)
 
 
 def buffers_of(data: Sequence[Column], time_column: int | None, unit_ns: int | None) -> list[Buffers] | None:
-    """The buffers of all columns; None where one has lists, as some tables of SHOW statements.
+    """Return the buffers of all columns, or None if a column is unsupported, such as a list column from SHOW.
 
-    ``unit_ns``: of the times; None for RFC3339.
+    ``unit_ns`` is the unit of integer timestamps, or None for RFC 3339.
     """
     found: list[Buffers] = []
     for position, column in enumerate(data):

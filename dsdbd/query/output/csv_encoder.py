@@ -1,4 +1,4 @@
-"""Encodes answers as CSV, as InfluxDB 1.x does for ``Accept: application/csv``."""
+"""Encoding of query results as CSV, as InfluxDB 1.x does for ``Accept: application/csv``."""
 
 from __future__ import annotations
 
@@ -21,9 +21,10 @@ _ESCAPES = str.maketrans({",": r"\,", " ": r"\ ", "=": r"\="})
 
 
 class CsvWriter:
-    """Writes series, with a header line and a blank line before it where a statement begins or the columns change.
+    """Writes series as CSV, with a blank line and a new header whenever the statement or the columns change.
 
-    Times are numbers, in nanoseconds without ``epoch``. ``escape_formulas`` escapes strings for spreadsheets.
+    Timestamps are integers in the unit ``epoch`` (nanoseconds by default). ``escape_formulas`` escapes strings that a
+    spreadsheet would evaluate.
     """
 
     def __init__(self, epoch: str | None, *, escape_formulas: bool = False) -> None:
@@ -33,7 +34,7 @@ class CsvWriter:
         self._titles: tuple[str, ...] = ()
 
     def series(self, statement_id: int, series: Iterable[SeriesRows | SeriesBlock]) -> Iterator[bytes]:
-        """Pieces of the text of some series; a series may continue the previous one."""
+        """Yield the CSV for the given series in chunks. A series may continue the previously written series."""
         for rows in series:
             if statement_id != self._statement or rows.columns != self._titles:
                 yield b"" if self._statement is None else b"\n"
@@ -49,7 +50,7 @@ def _line(cells: Iterable[str], escaped: bool) -> bytes:
 
 
 def _row_prefixes(rows: SeriesRows | SeriesBlock, first: int, last: int, escaped: bool) -> list[bytes]:
-    """Name and tags of some series, the first cells of their rows."""
+    """Return the leading name and tags cells for series ``first`` to ``last``."""
     prefixes = []
     for series in [rows] if isinstance(rows, SeriesRows) else rows.series(first, last):
         tags = series.tags or {}

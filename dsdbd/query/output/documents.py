@@ -1,6 +1,6 @@
-"""Writes response documents part by part while rows arrive, and cuts chunks across the parts.
+"""Incremental writers for query responses, and the splitting of results for ``chunked=true``.
 
-The JSON text equals that of ``encode_results_json`` for the whole answer.
+The JSON output is identical to the output of ``encode_results_json`` for the complete result.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ from dsdbd.query.tables.sorting import run_lengths
 _VALUES = b',"values":['
 _END, _PARTIAL_END = b"]}", b'],"partial":true}'
 PARTIAL_MARK_ROWS = 10_000
-"""A longer series of a SELECT is marked ``partial`` although it is complete, as in InfluxDB 1.x."""
+"""A SELECT series with more rows than this is marked ``partial`` even if it is complete, as in InfluxDB 1.x."""
 _NEVER_PARTIAL = -(1 << 62)
 
 
 class AnswerPart(msgspec.Struct, frozen=True):
-    """Some series of a statement's answer; with ``continues`` the first continues the last one of the previous part."""
+    """A part of a statement's result. If ``continues`` is set, its first series extends the previous part's last."""
 
     series: Sequence[SeriesRows | SeriesBlock]
     continues: bool = False
@@ -39,10 +39,11 @@ class AnswerPart(msgspec.Struct, frozen=True):
 
 
 class JsonDocument:
-    """Writes ``{"results":[…]}`` and a newline in pieces, each of which takes a few milliseconds.
+    """Writes ``{"results":[…]}`` and a newline incrementally, in chunks that each take a few milliseconds.
 
-    Call ``begin``, any number of ``part``, and ``end`` for each statement, and ``close`` after the last. ``end`` may
-    also follow any text that ``part`` has yielded, so the document of an interrupted query is valid.
+    For each statement, call ``begin``, then ``part`` any number of times, then ``end``. Call ``close`` after the last
+    statement. ``end`` may be called after any chunk that ``part`` has yielded, so an interrupted query still produces
+    valid JSON.
     """
 
     can_tell_errors = True
@@ -55,7 +56,7 @@ class JsonDocument:
         self._rows = 0
 
     def begin(self, statement_id: int, messages: Sequence[tuple[str, str]] = ()) -> bytes:
-        """Begin the result of a statement."""
+        """Start the result of a statement and return its opening JSON."""
         opening = '{"results":[' if self._statements == 0 else ","
         self._statements += 1
         self._series, self._held = False, b""
@@ -66,14 +67,14 @@ class JsonDocument:
         return f'{opening}{{"statement_id":{statement_id}{message_list}'.encode()
 
     def mark(self) -> None:
-        """Mark this position, the beginning of a statement's rows, for ``back``."""
+        """Mark the start of a statement's rows as the position that ``back`` rolls back to."""
 
     def back(self) -> None:
-        """Return to the marked position: the caller discards the text written since then."""
+        """Roll back to the marked position. The caller must discard the output written since the mark."""
         self._series, self._held = False, b""
 
     def part(self, part: AnswerPart) -> Iterator[bytes]:
-        """Write more series, or more rows of the last one."""
+        """Encode the next part of the result, which adds new series or extends the last series."""
         if type(part.series) is InterleavedSeries and not part.continues and not _has_long_series(part.series):
             yield from self._add_series(encode_interleaved(part.series, self._unit_ns), part.series[-1])
             return
@@ -92,14 +93,14 @@ class JsonDocument:
         return self._hold_back_end(separator, pieces)
 
     def _take_series_end(self) -> bytes:
-        """Return the end of the last series, which was held back. A series that was cut after a row is closed."""
+        """Return the withheld closing bytes of the last series. A series that was interrupted is closed as partial."""
         held, self._held = self._held, b""
         if held and not held.endswith(b"}"):
             return held.removesuffix(b",") + _PARTIAL_END
         return _PARTIAL_END if held == _END and self._rows > PARTIAL_MARK_ROWS else held
 
     def _continue_series(self, rows: SeriesRows) -> Iterator[bytes]:
-        """Write more rows of the last series."""
+        """Append rows to the most recently written series."""
         if len(rows) == 0:
             return
         opening = len(series_head(rows.name, rows.tags, rows.columns)) + len(_VALUES)
@@ -111,7 +112,7 @@ class JsonDocument:
         yield from self._hold_back_end(b",", chain([first[opening:]], pieces))
 
     def _hold_back_end(self, separator: bytes, pieces: Iterator[bytes]) -> Iterator[bytes]:
-        """Hold back the end of the last series, because more rows may follow."""
+        """Yield the chunks but withhold the closing bytes of the last series, because more rows may follow."""
         self._held = separator
         for piece in pieces:
             text = self._held + piece
@@ -119,17 +120,17 @@ class JsonDocument:
             yield text[: -len(_END)]
 
     def end(self, error: str | None = None, *, partial: bool = False) -> bytes:
-        """End the result of a statement; ``partial``: it is incomplete."""
+        """Finish the result of a statement and return its closing JSON. ``partial`` marks the result as incomplete."""
         flags = b',"partial":true' if partial else b""
         flags += b"" if error is None else f',"error":{json_string(error)}'.encode()
         return self._take_series_end() + (b"]" if self._series else b"") + flags + b"}"
 
     def close(self) -> bytes:
-        """End the document."""
+        """Finish the document and return its closing JSON."""
         return b"]}\n" if self._statements else b"{}\n"
 
     def pieces(self) -> Iterator[bytes]:
-        """The remaining text."""
+        """Yield the remaining output, which closes the JSON document."""
         yield self.close()
 
 
@@ -149,21 +150,21 @@ def _split_after_long_series(series: Iterable[SeriesRows | SeriesBlock]) -> Iter
 
 
 def _without_first_series(rows: SeriesRows | SeriesBlock) -> list[SeriesBlock]:
-    """The block without its first series."""
+    """Return the block without its first series, as a list that is empty if no series remains."""
     if not isinstance(rows, SeriesBlock) or len(rows.starts) < 2:
         return []
     return [rows.series(1, len(rows.starts))]
 
 
 def _rows_of_last_series(rows: SeriesRows | SeriesBlock) -> int:
-    """Number of rows of the last series, which decides whether it is marked ``partial``."""
+    """Return the row count of the last series, which determines whether that series is marked ``partial``."""
     if isinstance(rows, SeriesRows) or rows.time_column is None:
         return _NEVER_PARTIAL
     return len(rows) - int(rows.starts[-1])
 
 
 class CsvDocument:
-    """Writes the answer as CSV, which cannot show statements without rows, nor errors."""
+    """Writes a query response incrementally as CSV, which cannot represent empty results or errors."""
 
     can_tell_errors = False
 
@@ -172,41 +173,42 @@ class CsvDocument:
         self._statement = 0
 
     def begin(self, statement_id: int, messages: Sequence[tuple[str, str]] = ()) -> bytes:
-        """Begin the result of a statement; writes nothing."""
+        """Start the result of a statement. Produces no output."""
         del messages
         self._statement = statement_id
         return b""
 
     def mark(self) -> None:
-        """Mark this position for ``back``."""
+        """Mark the current position as the position that ``back`` rolls back to."""
         self._marked = copy(self._writer)
 
     def back(self) -> None:
-        """Return to the marked position: the caller discards the text written since then."""
+        """Roll back to the marked position. The caller must discard the output written since the mark."""
         self._writer = self._marked
 
     def part(self, part: AnswerPart) -> Iterator[bytes]:
-        """Write more series, or more rows of the last one."""
+        """Encode the next part of the result, which adds new series or extends the last series."""
         yield from self._writer.series(self._statement, part.series)
 
     def end(self, error: str | None = None, *, partial: bool = False) -> bytes:
-        """End the result of a statement; writes nothing."""
+        """Finish the result of a statement. Produces no output."""
         del error, partial
         return b""
 
     def close(self) -> bytes:
-        """End the document; writes nothing."""
+        """Finish the document. Produces no output."""
         return b""
 
     def pieces(self) -> Iterator[bytes]:
-        """The remaining text, which is empty."""
+        """Yield the remaining output, which is always empty for CSV."""
         yield self.close()
 
 
 class Chunker:
-    """Cuts the answer of a statement into results of at most ``chunk_rows`` rows of one series, for ``chunked=true``.
+    """Splits a statement's result into single-series chunks of at most ``chunk_rows`` rows, for ``chunked=true``.
 
-    Every result except the last is marked ``partial``, and so is every piece of a series except its last.
+    Every chunk except the last is marked ``partial``. Within a chunk, the series is marked ``partial`` if it continues
+    in the next chunk.
     """
 
     def __init__(self, statement_id: int, messages: tuple[tuple[str, str], ...], chunk_rows: int) -> None:
@@ -214,10 +216,10 @@ class Chunker:
         self._size = chunk_rows
         self._pieces: list[SeriesRows] = []
         self._held: StatementResult | None = None
-        """The newest chunk, held back until it is known whether another follows."""
+        """The most recent chunk, which is withheld until it is known whether another chunk follows."""
 
     def part(self, part: AnswerPart) -> Iterator[StatementResult]:
-        """Chunks that are complete with this part."""
+        """Add the next part of the result and yield the chunks that it completes."""
         for number, rows in enumerate(iterate_series(part.series)):
             if number or not part.continues:
                 yield from self._close()
@@ -234,7 +236,7 @@ class Chunker:
             start += room
 
     def _close(self) -> Iterator[StatementResult]:
-        """End the current series."""
+        """Finish the current series."""
         if self._pieces:
             yield from self._hold(partial=False)
 
@@ -246,7 +248,7 @@ class Chunker:
         self._held = replace(self._result, series=(whole,))
 
     def end(self) -> Iterator[StatementResult]:
-        """The remaining chunks."""
+        """Finish the result and yield the remaining chunks."""
         yield from self._close()
         yield self._result if self._held is None else self._held
 

@@ -1,8 +1,8 @@
-"""Shortest digits of many floats at once: those of the shortest decimal that parses into the same float.
+"""Vectorised computation of the shortest decimal that round-trips to each float.
 
-The product of a 53-bit float and a power of ten, computed in an extended float of 64 bits, is accurate to a small
-fraction of a unit in the 17th digit. That nearly always decides which decimal of 15, 16 or 17 digits is the shortest
-and closest; the few undecided floats are reported, and formatted by a slower method.
+The product of a 53-bit float and a power of ten, computed with a 64-bit mantissa, is accurate to a small fraction of a
+unit in the 17th digit. This nearly always determines which decimal of 15, 16 or 17 digits is the shortest and closest.
+The few undecided floats are reported to the caller, which formats them with a slower method.
 """
 
 from __future__ import annotations
@@ -14,23 +14,24 @@ import numpy as np
 from dsdbd.model.columns import Bools, Int64s
 
 MIN_VALUE, MAX_VALUE = 1.0, 1e9
-"""Range of floats whose digits are computed here; ``MAX_VALUE`` is excluded."""
+"""The half-open range of floats that this module can format."""
 FRACTION_DIGITS = 16
 _EXTENDED = np.finfo(np.longdouble).nmant >= 63
 _INTEGER_POWERS = np.array([10**power for power in range(18)], dtype=np.int64)
 _POWERS = _INTEGER_POWERS.astype(np.float64)
 _EXTENDED_POWERS = _INTEGER_POWERS.astype(np.longdouble)
 _ERROR_17, _ERROR_16 = 2.0**-8, 2.0**-10
-"""Errors of a product in units of its last digit. Of 64 bits 57 or 54 stand before the point, and the error is at most
-half of the last bit. The second is doubled, because values computed from the product have that error too.
+"""The error bounds of a 17-digit and a 16-digit product, in units of the last digit.
+
+The integer part takes 57 or 54 of the 64 bits, and the error is at most half of the last bit. The second bound is
+doubled, because values derived from the product have the same error.
 """
 
 
 def shortest_digits(values: Any) -> tuple[Int64s, Int64s, Bools]:
-    """Whole part and 16 digits of fraction (int64[n] each) of positive floats, and where they are unknown.
+    """Return the integer part and the 16-digit fraction of each positive float, and a mask of undecided floats.
 
-    ``values``: float64[n]. The third array, bool[n], is True for floats out of range, and for those that need more
-    precision.
+    A float is undecided if it is out of range or needs more precision.
     """
     if not _EXTENDED:
         zeros = np.zeros(len(values), dtype=np.int64)
@@ -49,7 +50,7 @@ def shortest_digits(values: Any) -> tuple[Int64s, Int64s, Bools]:
     digits = np.where(reads_back, digits_16 * 10, digits)
     # A power of two has a closer neighbour below than above.
     unsure |= np.frexp(values)[0] == 0.5
-    # Up to 15 digits the float is the closest one to the decimal, and both steps of this are exact.
+    # With up to 15 digits, the round trip can be checked exactly by scaling and dividing.
     scale = _POWERS[fraction_17 - 2]
     digits_15 = np.rint(values * scale)
     short = digits_15 / scale == values
@@ -61,7 +62,7 @@ def shortest_digits(values: Any) -> tuple[Int64s, Int64s, Bools]:
 
 
 def _round_to_decimals(extended: Any, decimals: Int64s, error: float) -> tuple[Int64s, Bools, Any]:
-    """Closest number of units of the last decimal, where a neighbour may be as close, and the distance."""
+    """Round to ``decimals`` places, and return the digits, a mask of ambiguous cases and the rounding error."""
     product = extended * _EXTENDED_POWERS[decimals]
     digits = product.astype(np.int64)
     remainder = (product - digits).astype(np.float64)

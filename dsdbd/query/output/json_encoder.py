@@ -1,6 +1,6 @@
-"""Encodes answers as JSON, byte for byte as InfluxDB 1.x does.
+"""Encoding of query results as JSON that is byte-for-byte identical to InfluxDB 1.x.
 
-Whole columns become text a few thousand rows at a time, so that no step holds the interpreter for long.
+Columns are formatted a few thousand rows at a time, so that no step holds the GIL for long.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ _COMMAS = np.full(ENCODE_ROWS, ord(","), dtype=np.uint8)
 
 
 class StatementResult(msgspec.Struct, frozen=True):
-    """Result of one statement: rows or an error; ``messages`` are (level, text).
+    """The result of one statement: its series or an error.
 
-    ``partial``: more chunks of this statement follow.
+    ``messages`` holds (level, text) pairs. ``partial`` is True if more chunks of the statement follow.
     """
 
     statement_id: int
@@ -49,10 +49,10 @@ class StatementResult(msgspec.Struct, frozen=True):
 def encode_results_json(
     results: Iterable[StatementResult], *, pretty: bool = False, epoch: str | None = None
 ) -> Iterator[bytes]:
-    """Pieces of ``{"results":[…]}`` and a newline; each takes a few milliseconds at most.
+    """Yield ``{"results":[…]}`` and a newline in chunks that each take at most a few milliseconds to encode.
 
-    With ``epoch`` times are numbers in its unit (PRECISION_NS; any other word means nanoseconds, as in InfluxDB 1.x),
-    without it RFC3339 in UTC, or in the time zone of the series.
+    If ``epoch`` is set, timestamps are integers in that unit (see PRECISION_NS; an unknown unit means nanoseconds, as
+    in InfluxDB 1.x). Otherwise, they are RFC 3339 strings in the series' time zone or in UTC.
     """
     pieces = _results(results, PRECISION_NS.get(epoch, 1) if epoch else None)
     if not pretty:
@@ -87,10 +87,10 @@ def _results(results: Iterable[StatementResult], unit_ns: int | None) -> Iterato
 
 
 class _SeriesOfRows(msgspec.Struct, frozen=True):
-    """Series to encode, from a SeriesBlock or a single SeriesRows.
+    """The series to encode, taken from a ``SeriesBlock`` or a single ``SeriesRows``.
 
-    ``starts``: int64[s], first row of each series. ``heads``: returns the text before the values of some series.
-    ``tail``: the text after them.
+    ``starts`` holds the first row of each series. ``heads`` returns the JSON that precedes the values for a range of
+    series, and ``tail`` is the JSON that follows the values.
     """
 
     starts: Int64s
@@ -105,7 +105,7 @@ class _SeriesOfRows(msgspec.Struct, frozen=True):
 
 
 def encode_series(rows: SeriesRows | SeriesBlock, unit_ns: int | None) -> Iterator[bytes]:
-    """Pieces of the JSON objects of one series or a block; ``unit_ns`` None writes times as RFC3339."""
+    """Yield the JSON objects of a series or block in chunks. If ``unit_ns`` is None, timestamps use RFC 3339."""
     if isinstance(rows, SeriesRows):
         tail = b',"partial":true}' if rows.partial else b"}"
         head = series_head(rows.name, rows.tags, rows.columns)
@@ -124,9 +124,10 @@ def encode_series(rows: SeriesRows | SeriesBlock, unit_ns: int | None) -> Iterat
 
 
 def encode_interleaved(series: InterleavedSeries, unit_ns: int | None) -> Iterator[bytes]:
-    """Yield pieces of the JSON objects of interleaved series.
+    """Yield the JSON objects of interleaved series in chunks.
 
-    Each block is encoded as a whole and its text is then split, which is much faster than encoding every run.
+    Each block is encoded as a whole and the output is then split, which is much faster than encoding each run
+    separately.
     """
     fragments = {key: _fragments(block, unit_ns) for key, block in series.blocks.items()}
     pending = {key: next(one) for key, one in fragments.items()}
@@ -146,7 +147,7 @@ def encode_interleaved(series: InterleavedSeries, unit_ns: int | None) -> Iterat
 
 
 def _fragments(block: SeriesBlock, unit_ns: int | None) -> Iterator[tuple[int, bool, bytes]]:
-    """Yield the text of a block without ``_SERIES_START``: series number, whether the series starts here, and text."""
+    """Yield a block's JSON split at ``_SERIES_START``, as (series index, whether the series starts here, bytes)."""
     number = -1
     for piece in encode_series(block, unit_ns):
         rest, *started = (piece if number >= 0 else b"," + piece).split(_SERIES_START)
@@ -158,7 +159,7 @@ def _fragments(block: SeriesBlock, unit_ns: int | None) -> Iterator[tuple[int, b
 
 
 def series_head(name: str, tags: Mapping[str, str] | None, columns: Sequence[str]) -> bytes:
-    """JSON object of a series up to its columns."""
+    """Return the start of a series' JSON object, up to and including its column names."""
     head = []
     if name:
         head.append(f'"name":{json_string(name)}')
@@ -169,7 +170,7 @@ def series_head(name: str, tags: Mapping[str, str] | None, columns: Sequence[str
 
 
 def _block_heads(block: SeriesBlock) -> Callable[[int, int], list[bytes]]:
-    """Function that returns the heads of some of a block's series."""
+    """Return a function that builds the JSON that precedes the values for a range of the block's series."""
     groups = block.groups
     end = f'"columns":[{",".join(json_strings_of_list(list(block.columns)))}],"values":['
 
@@ -187,14 +188,14 @@ def _block_heads(block: SeriesBlock) -> Callable[[int, int], list[bytes]]:
 
 
 def _quoted(texts: Any, codes: Int32s) -> Iterator[str]:
-    """A text for each code as JSON."""
+    """Look up each code in the dictionary ``texts`` and return the strings encoded as JSON."""
     if len(texts) <= 2 * len(codes):
         return map(json_strings_of_list(texts.to_pylist()).__getitem__, codes.tolist())
     return iter(json_strings_of_list(texts.take(pa.array(codes)).to_pylist()))
 
 
 def _encode_columns(rows: _SeriesOfRows, unit_ns: int | None) -> Iterator[bytes]:
-    """Encode whole columns some thousand rows at a time; a piece may end in the middle of a series."""
+    """Encode the columns a few thousand rows at a time. A chunk may end in the middle of a series."""
     columns = None if _compiled is None or rows.timezone else buffers_of(rows.data, rows.time_column, unit_ns)
     if columns is None or _compiled is None:
         yield from _encode_with_numpy(rows, unit_ns)
@@ -227,7 +228,7 @@ def _encode_with_numpy(rows: _SeriesOfRows, unit_ns: int | None) -> Iterator[byt
 def _write_rows(
     rows: _SeriesOfRows, cells: Sequence[CellTexts], unit_ns: int | None, separators: Any, start: int, stop: int
 ) -> tuple[bytes, int]:
-    """Return the text of some rows, each followed by its separator, and the next row."""
+    """Return the JSON for a range of rows, each followed by its separator, and the index of the next row."""
     stop = start + piece_rows(cells, start, stop)
     parts: list[Part] = []
     for position, cell in enumerate(cells):
@@ -240,10 +241,10 @@ def _write_rows(
 
 
 def _insert_heads(rows: _SeriesOfRows, start: int, stop: int, texts: list[bytes]) -> bytes:
-    """Insert heads where series begin, and tails where they end.
+    """Insert the opening and closing JSON of each series around its encoded rows.
 
-    ``texts``: the rows from ``start`` to ``stop``, split after each series; the last text is empty if a series ends
-    there.
+    ``texts`` holds rows ``start`` to ``stop``, split after each series. Its last entry is empty if a series ends at
+    ``stop``.
     """
     first, last = int(rows.starts.searchsorted(start)), int(rows.starts.searchsorted(stop))
     heads = rows.heads(first, last) if last > first else []
@@ -259,13 +260,13 @@ def _insert_heads(rows: _SeriesOfRows, start: int, stop: int, texts: list[bytes]
     if len(heads) == len(texts):
         out[0::2], out[1::2] = heads, texts
     else:
-        # The first text belongs to a series that began in an earlier piece.
+        # The first entry belongs to a series that started in an earlier chunk.
         assert len(texts) == len(heads) + 1 >= ends
         out[0::2], out[1::2] = texts, heads
     return b"".join(out)
 
 
 def piece_rows(cells: Sequence[Cells], start: int, stop: int) -> int:
-    """Number of rows to encode at once from ``start``: fewer than up to ``stop`` if cells are wide."""
+    """Return how many rows from ``start`` to encode in one chunk: up to ``stop``, or fewer if cells are wide."""
     width = sum(cell.width(start, stop) for cell in cells)
     return max(min(stop - start, _PIECE_BYTES // max(width, 1)), 1)

@@ -8,21 +8,21 @@ _TOKENS = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|[\[\]{},:]|[^\[\]{},:"]+')
 
 
 class Indenter:
-    """Indents compact JSON by four spaces, as Go's json.Indent does; pieces must end between tokens."""
+    """Indents compact JSON by four spaces, like Go's json.Indent. Input chunks must end at token boundaries."""
 
     def __init__(self) -> None:
         self._depth, self._last_token = self._marked = (0, b"")
 
     def mark(self) -> None:
-        """Mark this position for ``back``."""
+        """Save the current state so that ``back`` can restore it."""
         self._marked = (self._depth, self._last_token)
 
     def back(self) -> None:
-        """Return to the marked position."""
+        """Restore the state that ``mark`` saved."""
         self._depth, self._last_token = self._marked
 
     def text(self, piece: bytes) -> bytes:
-        """Indent a piece."""
+        """Indent the next chunk of JSON."""
         out: list[bytes] = []
         for match in _TOKENS.finditer(piece):
             word = match[0]

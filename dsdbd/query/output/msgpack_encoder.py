@@ -1,7 +1,7 @@
-"""Encodes answers as MessagePack, as InfluxDB 1.x does for ``Accept: application/x-msgpack``.
+"""Encoding of query results as MessagePack, as InfluxDB 1.x does for ``Accept: application/x-msgpack``.
 
-Arrays begin with their length, so rows are encoded as they arrive, and the document is sent when it is complete. Its
-size is limited; chunks, which are documents of their own, need little memory.
+MessagePack arrays start with their length, so rows are encoded as they arrive but the document is only sent once it is
+complete. The document size is limited. Chunked responses need little memory, because each chunk is a separate document.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from dsdbd.query.tables.series_rows import SeriesRows, iterate_series
 
 _TIME_CODE = 5
 _TIME = np.dtype([("seconds", ">i8"), ("nanoseconds", ">u4")])
-"""Extension type for times of InfluxDB's MessagePack library: since the epoch, big-endian."""
+"""The timestamp extension of InfluxDB's MessagePack library: big-endian seconds and nanoseconds since the epoch."""
 _SECOND_NS = 1_000_000_000
 _encode = msgspec.msgpack.Encoder().encode
 _Ext = msgspec.msgpack.Ext
@@ -34,7 +34,7 @@ _PARTIAL = _encode("partial") + _encode(True)
 
 
 def encode_results_msgpack(results: Iterable[StatementResult], *, epoch: str | None = None) -> Iterator[bytes]:
-    """Pieces of ``{"results": […]}``; times are extensions without ``epoch``, numbers in its unit with it."""
+    """Yield ``{"results": […]}`` in chunks. Timestamps are integers in the unit ``epoch``, or else extensions."""
     document = MsgpackDocument(epoch=epoch)
     for result in results:
         document.begin(result.statement_id, result.messages)
@@ -45,12 +45,12 @@ def encode_results_msgpack(results: Iterable[StatementResult], *, epoch: str | N
 
 
 def encode_error_msgpack(text: str) -> bytes:
-    """A document with an error instead of results."""
+    """Encode a MessagePack document that contains an error instead of results."""
     return _encode({"error": text})
 
 
 class _Series(msgspec.Struct):
-    """Encoded rows of a series; ``head`` has the ``pairs`` of its map up to the rows."""
+    """The encoded rows of one series. ``head`` is the encoded map up to the rows, and ``pairs`` is its entry count."""
 
     pairs: int
     head: bytes
@@ -60,9 +60,10 @@ class _Series(msgspec.Struct):
 
 
 class MsgpackDocument:
-    """A document that is kept in memory until it is complete.
+    """A MessagePack response that is buffered in memory until it is complete.
 
-    Call ``begin``, any number of ``part``, and ``end`` for each statement, and ``pieces`` after the last.
+    For each statement, call ``begin``, then ``part`` any number of times, then ``end``. Call ``pieces`` after the last
+    statement.
     """
 
     can_tell_errors = True
@@ -77,26 +78,26 @@ class MsgpackDocument:
         self._count = 0
         self._done_bytes = 0
         self.size_bytes = 0
-        """Bytes in memory."""
+        """The number of bytes buffered so far."""
 
     def begin(self, statement_id: int, messages: Sequence[tuple[str, str]] = ()) -> bytes:
-        """Begin the result of a statement; writes nothing yet."""
+        """Start the result of a statement. Produces no output yet."""
         self._statement = statement_id
         self._messages = tuple({"level": level, "text": text} for level, text in messages)
         return b""
 
     def mark(self) -> None:
-        """Mark this position, the beginning of a statement's rows, for ``back``."""
+        """Mark the start of a statement's rows as the position that ``back`` rolls back to."""
 
     def back(self) -> None:
-        """Return to the marked position."""
+        """Discard the rows buffered since the marked position."""
         self._series = []
         self.size_bytes = self._done_bytes
 
     def part(self, part: AnswerPart) -> Iterator[bytes]:
-        """Encode more series, or more rows of the last one; every step takes a few milliseconds.
+        """Encode the next part of the result, yielding control every few milliseconds.
 
-        Raises RequestError when the answer exceeds the size limit.
+        Raises RequestError if the response exceeds the size limit.
         """
         continues = part.continues and bool(self._series)
         for rows in iterate_series(part.series):
@@ -122,7 +123,7 @@ class MsgpackDocument:
         series.rows += len(rows)
 
     def end(self, error: str | None = None, *, partial: bool = False) -> bytes:
-        """End the result of a statement; writes nothing yet."""
+        """Finish the result of a statement. Produces no output yet."""
         self._count += 1
         if error is not None:
             self._results.append(encode_error_msgpack(error))
@@ -147,7 +148,7 @@ class MsgpackDocument:
             yield _PARTIAL
 
     def pieces(self) -> Iterator[bytes]:
-        """The whole document."""
+        """Yield the complete document in chunks."""
         yield _map_head(1) + _encode("results") + _array_head(self._count)
         yield from self._results
 
@@ -163,7 +164,7 @@ def _begin_series(rows: SeriesRows) -> _Series:
 
 
 def _encode_rows(rows: SeriesRows, start: int, stop: int, unit_ns: int | None) -> bytes:
-    """Encode some rows as MessagePack arrays, one after another."""
+    """Encode rows ``start`` to ``stop`` as consecutive MessagePack arrays."""
     cells = [
         _times(column.values[start:stop], unit_ns) if position == rows.time_column else _cells(column, start, stop)
         for position, column in enumerate(rows.data)
@@ -194,7 +195,7 @@ def _cells(column: Column, start: int, stop: int) -> list[Any]:
 
 
 def _map_head(size: int) -> bytes:
-    """Head of a map of up to 15 pairs."""
+    """Return the MessagePack header for a map of up to 15 entries."""
     return bytes((0x80 | size,))
 
 

@@ -1,8 +1,9 @@
-"""Formats many rows at once as a matrix of fixed-width cells, and removes the unused bytes at the end.
+"""Vectorised row formatting, using a matrix of fixed-width cells whose padding is removed at the end.
 
-A part is an array of n items of fixed width, padded with zero bytes, or constant bytes for every row. ``join_rows``
-places the parts side by side and removes the zeros. Digits come from tables of four, which is several times as fast as
-a call of a formatting function per cell; the rare floats whose digits are not found are formatted by Arrow.
+A part is either an array with one fixed-width, zero-padded item per row, or constant bytes for all rows. ``join_rows``
+places the parts side by side and removes the zero bytes. Digits come from four-digit lookup tables, which is several
+times faster than calling a formatting function per cell. Arrow formats the rare floats whose digits cannot be
+determined this way.
 """
 
 from __future__ import annotations
@@ -19,18 +20,18 @@ from dsdbd.model.columns import Bools, Int64s
 from dsdbd.query.output.float_digits import FRACTION_DIGITS, shortest_digits
 
 ZERO_BYTE = b"\xff"
-"""Stands for a zero byte of a text; UTF-8 never contains it."""
+"""The placeholder for a real zero byte in a string. This byte never occurs in valid UTF-8."""
 _RESTORE_ZERO_BYTES = bytes.maketrans(ZERO_BYTE, b"\0")
 Part = Any
-"""Constant bytes, or an array of n items that are not Python objects."""
+"""A column of the text matrix: constant bytes, or a NumPy array with one fixed-width item per row."""
 _GROUP = 10_000
 _DECIMALS = 10_000.0
 _EXACT = 1e15
-"""Integers of up to 15 digits: each has a float of its own, and so has each decimal with as many digits."""
+"""The bound below which every decimal has at most 15 digits and therefore maps to a distinct float."""
 
 
 def join_rows(parts: Sequence[Part], rows: int) -> bytes:
-    """Join the parts into the text of all rows."""
+    """Concatenate the parts row by row and remove the padding."""
     width = sum(len(part) if isinstance(part, bytes) else part.dtype.itemsize for part in parts)
     buffer = bytearray(rows * width)
     matrix = np.frombuffer(buffer, dtype=np.uint8).reshape(rows, width)
@@ -47,7 +48,7 @@ def join_rows(parts: Sequence[Part], rows: int) -> bytes:
 
 
 def blank_cells(parts: Sequence[Part], mask: Bools, instead: bytes) -> list[Part]:
-    """Replace the cells in the rows of ``mask`` by one text; no part may be constant."""
+    """Replace the cells in the masked rows with the bytes ``instead``. All parts must be arrays."""
     blanked = []
     for part in parts:
         emptied = part.copy()
@@ -60,9 +61,9 @@ def blank_cells(parts: Sequence[Part], mask: Bools, instead: bytes) -> list[Part
 
 
 def overwrite_cells(parts: Sequence[Part], mask: Bools, texts: Sequence[bytes]) -> list[Part]:
-    """Replace the cells in the rows of ``mask`` by a text for each; no part may be constant.
+    """Replace the cells in the masked rows with the corresponding entries of ``texts``.
 
-    The arrays of the parts are modified.
+    All parts must be arrays, and they are modified in place.
     """
     rows = np.flatnonzero(mask)
     table = np.array([b"", *texts])
@@ -103,14 +104,14 @@ def fixed_width(texts: Any) -> Part:
 
 
 def longest_text(texts: Any) -> int:
-    """Length in bytes of the longest Arrow string."""
+    """Return the length in bytes of the longest string in an Arrow array."""
     longest = pc.max(pc.binary_length(texts)).as_py()
     return longest or 0
 
 
 @cache
 def _digits() -> Any:
-    """Texts of four digits as uint32: zero-padded, then plain with nothing for 0, then plain with ``0`` for 0."""
+    """Return three concatenated uint32 tables of 0 to 9999: zero-padded, unpadded with 0 empty, and unpadded."""
     padded = _four_digits()
     plain = np.where(np.cumsum(padded != ord("0"), axis=1) > 0, padded, np.uint8(0))
     with_zero = plain.copy()
@@ -120,7 +121,7 @@ def _digits() -> Any:
 
 @cache
 def _fractions() -> Any:
-    """``.1234`` as uint64, without trailing zeros; nothing for 0."""
+    """Return a uint64 table of four-digit fractions such as ``.1234``, without trailing zeros and empty for 0."""
     texts = np.zeros((_GROUP, 8), dtype=np.uint8)
     texts[1:, 0] = ord(".")
     texts[:, 1:5] = _strip_trailing_zeros(_four_digits())
@@ -128,7 +129,7 @@ def _fractions() -> Any:
 
 
 def _four_digits() -> Any:
-    """uint8[10000, 4]: ``0000`` to ``9999``."""
+    """Return the ASCII digits of ``0000`` to ``9999`` as a 10000 x 4 uint8 matrix."""
     numbers = np.arange(_GROUP)
     return (np.stack([numbers // 1000, numbers // 100 % 10, numbers // 10 % 10, numbers % 10], axis=1) + 48).astype(
         "u1"
@@ -141,7 +142,7 @@ def _strip_trailing_zeros(digits: Any) -> Any:
 
 
 def whole_parts(values: Any) -> list[Part]:
-    """Decimal digits of non-negative integers (int64 or uint64)."""
+    """Format non-negative int64 or uint64 values as decimal digits."""
     digits = _digits()
     greatest = int(values.max(initial=0))
     if greatest < _GROUP:
@@ -159,11 +160,11 @@ def whole_parts(values: Any) -> list[Part]:
 
 
 def integer_parts(values: Int64s) -> list[Part]:
-    """Decimal text of int64 numbers."""
+    """Format int64 values as signed decimals."""
     negative = values < 0
     if not bool(negative.any()):
         return whole_parts(values)
-    # Two's complement: the size of the least number does not fit into int64.
+    # Negate as unsigned, because the absolute value of the minimum int64 does not fit in int64.
     unsigned = values.view(np.uint64)
     return [_signs(negative), *whole_parts(np.where(negative, ~unsigned + np.uint64(1), unsigned))]
 
@@ -173,9 +174,10 @@ def _signs(negative: Bools) -> Part:
 
 
 def short_decimal_parts(values: Any) -> tuple[list[Part], Bools | None]:
-    """Shortest text of floats with at most four decimals, and the rows of other floats, where it is wrong.
+    """Format the floats that have at most four decimal places, and return a mask of the remaining floats.
 
-    The rows are None if there are no other floats, and the parts are empty if most are others.
+    The output is invalid in the masked rows. The mask is None if all floats were formatted, and the list of parts is
+    empty if most floats have more decimal places.
     """
     with np.errstate(all="ignore"):
         scaled = np.rint(np.abs(values) * _DECIMALS)
@@ -196,7 +198,7 @@ def short_decimal_parts(values: Any) -> tuple[list[Part], Bools | None]:
 
 
 def long_decimal_parts(values: Any) -> tuple[list[Part], Bools]:
-    """Shortest text of floats with many decimals, and the rows of floats whose text is unknown."""
+    """Format floats with many decimal places, and return a mask of the floats that could not be formatted."""
     whole, fraction, unknown = shortest_digits(np.abs(values))
     zero = values == 0
     if bool(zero.any()):
@@ -211,7 +213,7 @@ def long_decimal_parts(values: Any) -> tuple[list[Part], Bools]:
     for _ in range(FRACTION_DIGITS // 4):
         above = fraction // _GROUP
         group = fraction - above * _GROUP
-        # Zeros at the end are left out.
+        # Omit trailing zeros.
         groups.append(digits.take(np.where(ended, group, group + _GROUP)))
         ended = ended | (group != 0)
         fraction = above
@@ -220,7 +222,7 @@ def long_decimal_parts(values: Any) -> tuple[list[Part], Bools]:
 
 @cache
 def _digits_of_fractions() -> Any:
-    """Texts of four digits as uint32: zero-padded, then without trailing zeros."""
+    """Return two concatenated uint32 tables of four-digit groups: zero-padded, and without trailing zeros."""
     padded = _four_digits()
     return np.concatenate([padded, _strip_trailing_zeros(padded)]).view(np.uint32).ravel()
 
@@ -237,13 +239,13 @@ def _two_digits() -> Any:
 
 @cache
 def _three_digits() -> Any:
-    """Texts of three digits as uint32: zero-padded, then without trailing zeros."""
+    """Return two concatenated uint32 tables of three-digit groups: zero-padded, and without trailing zeros."""
     padded = [f"{number:03d}".encode() for number in range(1000)]
     return np.array([*padded, *[text.rstrip(b"0") for text in padded]], dtype="S4").view(np.uint32)
 
 
 def rfc3339_parts(times_ns: Int64s) -> list[Part]:
-    """RFC3339 text such as ``2017-07-14T02:40:00.12Z``, without trailing zeros in the fraction."""
+    """Format timestamps as RFC 3339, such as ``2017-07-14T02:40:00.12Z``, without trailing zeros in the fraction."""
     seconds = times_ns // 1_000_000_000
     nanoseconds = times_ns - seconds * 1_000_000_000
     days = seconds // 86_400
@@ -272,11 +274,11 @@ def _fraction_parts(nanoseconds: Int64s) -> list[Part]:
     digits = _three_digits()
     parts: list[Part] = [np.where(nanoseconds != 0, np.uint8(ord(".")), np.uint8(0))]
     for group, has_more in ((high, (middle != 0) | (low != 0)), (middle, low != 0), (low, None)):
-        # The digits after the last that is not zero are left out.
+        # Omit trailing zeros.
         parts.append(digits.take(group + (1000 if has_more is None else np.where(has_more, 0, 1000))))
     return parts
 
 
 def arrow_texts(values: Any) -> Any:
-    """Format numbers with Arrow."""
+    """Format numbers as an Arrow string array, using Arrow's cast."""
     return pc.cast(pa.array(values), pa.string())

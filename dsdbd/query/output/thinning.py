@@ -1,12 +1,12 @@
-"""Thins the series of an answer so that their curves stay the same: fewer rows, all of them stored, and every peak.
+"""Min-max downsampling of query results, which keeps a subset of the rows and preserves every peak of a chart.
 
-The rows of a series are divided into buckets of equal time. Of each bucket those rows stay in which a column has its
-first smallest or first largest value; of a column with texts, which have no peaks, the first one. The first and last
-row of the series stay, too, and one row of a bucket without values, so that a gap remains a gap.
+The rows of a series are split into buckets of equal duration. Each bucket keeps the first row with the minimum and the
+first row with the maximum of each column, or the first value of a string column. The first and last rows of the series
+are also kept, as is one row of each bucket without values, so that gaps remain visible.
 
-A bucket consists of whole cells. Cells are 2ⁿ nanoseconds long and begin at multiples of that, so that small ones lie
-within larger ones. While more rows of a series may follow, its rows are thinned by cells, which needs bounded memory
-and keeps every row that its buckets need: the result does not depend on how the rows are divided into parts.
+A bucket consists of whole cells. A cell is 2ⁿ nanoseconds long and aligned to a multiple of its length, so smaller
+cells nest inside larger cells. While a series is still incomplete, it is downsampled per cell. This bounds memory and
+keeps every row that the final buckets need, so the result does not depend on how the rows arrive.
 """
 
 from __future__ import annotations
@@ -25,28 +25,28 @@ from dsdbd.query.tables.series_rows import SeriesBlock, SeriesRows
 from dsdbd.query.tables.sorting import run_lengths, run_starts, stable_order
 
 _CELLS = 8
-"""Most cells for each bucket: with more, buckets are closer to their intended number, and more rows are held."""
+"""The maximum number of cells per bucket. More cells give a more exact bucket count but buffer more rows."""
 _HELD = 16
-"""Rows of a series that are held, as a multiple of those that stay; twice what its cells leave at most."""
+"""The number of rows to buffer per series, as a multiple of ``max_rows``: twice what per-cell sampling can keep."""
 
 
 class SeriesThinner:
-    """Thins every series of one statement to about ``max_rows`` rows; for one thread at a time.
+    """Downsamples every series of one statement to about ``max_rows`` rows. Not thread-safe.
 
-    A series has more only where these are too few for the extremes of all of its columns.
+    A series only exceeds ``max_rows`` if that is too few rows to hold the minimum and maximum of all its columns.
     """
 
     def __init__(self, max_rows: int) -> None:
         self.has_thinned = False
-        """Whether a series that was returned is missing rows."""
+        """True if rows were removed from any returned series."""
         self._max_rows = max_rows
         self._held: list[SeriesBlock] = []
-        """The last part, whose last series may continue."""
+        """The most recent part, which is buffered because its last series may continue."""
         self._is_thinned = False
-        """Whether the held series, a single one then, was thinned by cells."""
+        """True if the buffer holds a single series that has already been downsampled per cell."""
 
     def part(self, part: AnswerPart) -> list[SeriesRows | SeriesBlock]:
-        """Take the next part of the answer; returns the series that are complete."""
+        """Add the next part of the result, and return the downsampled series that are now complete."""
         blocks = [rows for rows in part.series if isinstance(rows, SeriesBlock) and rows.time_column is not None]
         if len(blocks) < len(part.series):
             return [*self.end(), *part.series]  # tables of a SHOW statement
@@ -68,7 +68,7 @@ class SeriesThinner:
         return found
 
     def end(self) -> list[SeriesRows | SeriesBlock]:
-        """The series that are left at the end of the statement."""
+        """Return the series that are still buffered at the end of the statement."""
         found = self._thinned(self._held, always=self._is_thinned)
         self._held, self._is_thinned = [], False
         return found
@@ -85,25 +85,25 @@ class SeriesThinner:
         return found
 
     def _limit_held(self) -> None:
-        """Thin a long series of which more rows may follow."""
+        """Downsample a long, incomplete series per cell to bound the size of the buffer."""
         rows = self._held[0]
         if len(self._held) > 1 or len(rows.starts) > 1 or len(rows) <= _HELD * self._max_rows:
             return
         few = _take(rows, _needed(rows, self._max_rows, by_cells=True))
-        # A dictionary keeps the texts of all rows.
+        # Decode dictionaries, which would otherwise keep the strings of the dropped rows in memory.
         self._held = [replace(few, data=tuple(map(decode_dictionary, few.data)))]
         self._is_thinned = True
 
 
 def _single_at_end(blocks: Sequence[SeriesBlock]) -> list[SeriesBlock]:
-    """The same series, the last one as a block of its own."""
+    """Split the blocks so that the last series is in a separate block."""
     *others, rows = blocks
     size = len(rows.starts)
     return [*blocks] if size == 1 else [*others, rows.series(0, size - 1), rows.series(size - 1, size)]
 
 
 def _single_at_begin(blocks: Sequence[SeriesBlock]) -> list[SeriesBlock]:
-    """The same series, the first one as a block of its own."""
+    """Split the blocks so that the first series is in a separate block."""
     rows, *others = blocks
     size = len(rows.starts)
     return [*blocks] if size == 1 else [rows.series(0, 1), rows.series(1, size), *others]
@@ -114,24 +114,24 @@ def _joined(first: SeriesBlock, second: SeriesBlock) -> tuple[Column, ...]:
 
 
 def _spread(values: Any, rows: SeriesBlock) -> Any:
-    """The value of each series for each of its rows."""
+    """Expand an array with one value per series into an array with one value per row."""
     return values[0] if len(values) == 1 else np.repeat(values, run_lengths(rows.starts, len(rows)))
 
 
 def _take(rows: SeriesBlock, kept: Bools) -> SeriesBlock:
-    """The marked rows; every series has one at least."""
+    """Return the rows marked in ``kept``, which must include at least one row of every series."""
     places = np.flatnonzero(kept)
     data = tuple(column.take(places) for column in rows.data)
     return replace(rows, starts=np.searchsorted(places, rows.starts), data=data)
 
 
 def _needed(rows: SeriesBlock, max_rows: int, *, by_cells: bool = False) -> Bools:
-    """Mark the rows that stay when each series is thinned by buckets, or by cells."""
+    """Return a mask of the rows to keep when each series is downsampled per bucket, or per cell if ``by_cells``."""
     columns = [column for place, column in enumerate(rows.data) if place != rows.time_column]
     bucket = _bucket_of_rows(rows, _bucket_counts(rows, columns, max_rows), by_cells=by_cells)
     starts = run_starts(bucket)
     order = None
-    if len(np.unique(bucket[starts])) < len(starts):  # The rows are in no order of time.
+    if len(np.unique(bucket[starts])) < len(starts):  # The rows are not sorted by time.
         order = stable_order(bucket, int(bucket.max()) + 1)
         bucket = bucket if order is None else bucket[order]
         starts = run_starts(bucket)
@@ -158,7 +158,7 @@ def _needed(rows: SeriesBlock, max_rows: int, *, by_cells: bool = False) -> Bool
 
 
 def _mark_extremes(kept: Bools, values: Any, valid: Bools | None, bucket: Int64s, starts: Int64s) -> None:
-    """Mark the first smallest and the first largest value of each bucket."""
+    """Mark the first occurrence of the minimum and of the maximum in each bucket."""
     if values.dtype == np.bool_:
         values = values.view(np.uint8)
     lengths = run_lengths(starts, len(values))
@@ -170,13 +170,13 @@ def _mark_extremes(kept: Bools, values: Any, valid: Bools | None, bucket: Int64s
 
 
 def _mark_first(kept: Bools, found: Bools, bucket: Int64s) -> None:
-    """Mark the first row of each bucket that was found."""
+    """Mark the first row in each bucket for which ``found`` is True."""
     places = np.flatnonzero(found)
     kept[places[run_starts(bucket[places])]] = True
 
 
 def _bucket_counts(rows: SeriesBlock, columns: Sequence[Column], max_rows: int) -> Int64s:
-    """Number of buckets of each series, int64[s]: as many as its rows are enough for, at least one."""
+    """Return the number of buckets for each series: as many as ``max_rows`` allows, but at least one."""
     stay = np.zeros(len(rows.starts), dtype=np.int64)
     for column in columns:
         rows_each = 1 if column.type is FieldType.STRING else 2
@@ -186,12 +186,12 @@ def _bucket_counts(rows: SeriesBlock, columns: Sequence[Column], max_rows: int) 
 
 
 def _bucket_of_rows(rows: SeriesBlock, counts: Int64s, *, by_cells: bool) -> Int64s:
-    """The number of each row's bucket, or cell, among those of all series, int64[n]."""
+    """Return the index of each row's bucket (or cell, if ``by_cells``), numbered across all series."""
     assert rows.time_column is not None
     times = rows.data[rows.time_column].values
     low, high = np.minimum.reduceat(times, rows.starts), np.maximum.reduceat(times, rows.starts)
     most = _CELLS * counts
-    # Differences of times may need 64 bits without a sign. The estimate of the bits of a cell is never too high.
+    # Timestamp differences may need uint64. The initial estimate of the cell size in bits is never too high.
     span = high.view(np.uint64) - low.view(np.uint64)
     bits = np.maximum(np.frexp(span.astype(np.float64))[1] - np.frexp(most.astype(np.float64))[1] - 1, 0)
     bits = bits.astype(np.int64)

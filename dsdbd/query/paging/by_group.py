@@ -1,4 +1,4 @@
-"""Pages raw points of one measurement by group; a group that is too large is paged by time range."""
+"""Paging of a raw query on one measurement by group. A group that is too large is paged by time range."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ from dsdbd.query.tables.sorting import run_starts
 
 
 def group_slices(plan: SelectPlan, estimate: RowEstimate, goal_rows: int, *, final: bool = True) -> Steps:
-    """Page the groups of one measurement, in the order of the answer.
+    """Yield the steps that page through the groups of one measurement in result order.
 
-    SLIMIT and SOFFSET count groups with rows in ascending order, whatever the direction of the answer.
+    SLIMIT and SOFFSET count the non-empty groups in ascending order, regardless of the sort direction of the result.
     """
     reply = yield Fetch(msgspec.structs.replace(plan, limit=0, offset=0, slimit=0, soffset=0), groups=True)
     if reply is None or reply.states is None:
@@ -66,9 +66,9 @@ def group_slices(plan: SelectPlan, estimate: RowEstimate, goal_rows: int, *, fin
 def _groups_of_answer(
     plan: SelectPlan, groups: GroupSet, goal_rows: int
 ) -> Generator[Fetch | Emit, PartialResult | None, Int64s]:
-    """Groups that may be in the answer, in its order, without those that SOFFSET excludes.
+    """Return the groups that may appear in the result, in result order, after applying SOFFSET.
 
-    In a descending answer SLIMIT is applied here too, because the groups it keeps come last.
+    For a descending result, SLIMIT is also applied here, because the groups that it keeps are returned last.
     """
     order = np.arange(len(groups))
     if plan.soffset or (plan.slimit and not plan.ascending):
@@ -83,7 +83,7 @@ def _groups_of_answer(
 def _groups_with_rows(
     plan: SelectPlan, groups: GroupSet, needed: int, goal_rows: int
 ) -> Generator[Fetch | Emit, PartialResult | None, tuple[list[int], int]]:
-    """The first ``needed`` groups with a row, in ascending order, and the position after the last of them."""
+    """Find the first ``needed`` non-empty groups in ascending order, and return them and the next group index."""
     present: list[int] = []
     at, max_groups = 0, MAX_SLICE_GROUPS
     while at < len(groups) and len(present) < needed:
@@ -101,7 +101,7 @@ def _groups_with_rows(
 
 
 def _group_keys(partial: PartialResult) -> set[GroupKey]:
-    """Groups with at least one row."""
+    """Return the keys of the groups that have at least one row in a partial result."""
     table = partial.tables[0]
     if table is None:
         return set()
@@ -109,7 +109,7 @@ def _group_keys(partial: PartialResult) -> set[GroupKey]:
 
 
 def restrict_to_groups(plan: SelectPlan, groups: GroupSet, places: Int64s) -> SelectPlan:
-    """Restrict the plan of one measurement to some groups, without SLIMIT and SOFFSET, which the caller applies."""
+    """Restrict a single-measurement plan to the given groups. The caller must apply SLIMIT and SOFFSET."""
     predicate = _tag_combinations_predicate(plan.dimensions, [groups.key(place).tags for place in places.tolist()])
     sources = [
         msgspec.structs.replace(
@@ -124,7 +124,7 @@ def restrict_to_groups(plan: SelectPlan, groups: GroupSet, places: Int64s) -> Se
 
 
 def _tag_combinations_predicate(dimensions: Sequence[str], values: Sequence[tuple[str, ...]]) -> list[Any]:
-    """Predicate for series with one of these combinations of tag values, which are sorted."""
+    """Return a predicate that matches series with any of the given combinations of tag values, which must be sorted."""
     first, other_dimensions = dimensions[0], dimensions[1:]
     if not other_dimensions:
         return ["or", *[["=", first, value, False] for (value,) in values]]

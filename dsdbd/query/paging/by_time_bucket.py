@@ -1,4 +1,4 @@
-"""Pages aggregates with GROUP BY time and LIMIT: only the first buckets of the answer are read."""
+"""Paging of GROUP BY time queries with LIMIT, which reads only the first buckets of the result."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ _GROWTH = 4
 
 
 def can_stop_early(plan: SelectPlan) -> bool:
-    """Whether the first buckets can be answered without the others.
+    """Return True if the first buckets of the result can be computed without reading the remaining buckets.
 
-    They cannot where a bucket depends on later ones (transformations, ``fill(linear)``), where points may give a bucket
-    no value (``percentile``) or several rows (``top``), where there are groups, each of which ends elsewhere, and in
-    local time, where buckets differ in length.
+    This is not possible if a bucket depends on later buckets (transformations, ``fill(linear)``), or if a non-empty
+    bucket can produce no row (``percentile``) or several rows (``top``). It is also ruled out by GROUP BY tags, because
+    each group reaches its limit at a different time, and by ``tz()``, because buckets then vary in length.
     """
     return (
         bool(plan.interval_ns and plan.limit and plan.calls)
@@ -63,7 +63,7 @@ def bucket_slices(plan: SelectPlan, estimate: RowEstimate, *, final: bool = True
 
 
 def _rows(plan: SelectPlan, partial: PartialResult, position: int) -> int:
-    """Number of rows of a call in the time range of the plan, filled buckets included."""
+    """Return the number of rows that a call produces in the plan's time range, including filled buckets."""
     buckets = _buckets(plan, partial, position)
     if buckets is None or len(buckets) == 0 or plan.fill == "none":
         return 0 if buckets is None else len(buckets)
@@ -72,7 +72,7 @@ def _rows(plan: SelectPlan, partial: PartialResult, position: int) -> int:
 
 
 def _buckets(plan: SelectPlan, partial: PartialResult, position: int) -> Any:
-    """Starts of the buckets in which a call has a value."""
+    """Return the start times of the buckets in which a call has a value."""
     if partial_form(plan, plan.calls[position]) == "states":
         states = partial.states
         return None if states is None else states.bucket[states.counts(position) > 0]

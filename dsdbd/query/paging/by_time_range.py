@@ -1,4 +1,4 @@
-"""Pages raw points of one series of the answer by time range."""
+"""Paging of a raw query by time range, for one result series at a time."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from dsdbd.query.logical_plan import SelectPlan
 from dsdbd.query.paging.steps import Emit, Fetch, RowEstimate
 
 MAX_OVERSHOOT = 2
-"""A slice may have this many times the intended rows; a larger one is fetched again in parts."""
+"""The factor by which a slice may exceed its target row count before it is refetched in smaller slices."""
 _MAX_CORRECTION = 8
-"""Largest factor by which an estimate is corrected at a time."""
+"""The maximum factor by which a row estimate is corrected after one slice."""
 _SMALLEST_SHARE = 1e-12
 
 
 class _SliceWidth(msgspec.Struct):
-    """Maximum length of a slice in time, learnt from slices that were too large; None until there was one."""
+    """The maximum duration of a time slice, learnt from oversized slices. It is unlimited until one occurs."""
 
     goal_rows: int
     max_width_ns: int | None = None
     dense_until: int | None = None
-    """End of the newest range that had too many rows."""
+    """The end of the most recent time range that had too many rows."""
     dense_rows: int = 0
 
     def slice_end(self, at: int, until: int) -> int:
@@ -33,15 +33,15 @@ class _SliceWidth(msgspec.Struct):
         return at + self.max_width_ns - 1 if until > at else at - self.max_width_ns + 1
 
     def shrink(self, at: int, until: int) -> None:
-        """Shorten the next slices, because this one had too many rows."""
+        """Reduce the maximum duration after a slice had too many rows."""
         self.max_width_ns = max((abs(until - at) + 1) // _MAX_CORRECTION, 1)
         self.dense_until, self.dense_rows = until, 0
 
     def grow(self, at: int, until: int, rows: int) -> None:
-        """Adapt the length to the number of rows of a slice."""
+        """Adjust the maximum duration based on the row count of the slice that was just fetched."""
         if self.max_width_ns is None:
             return
-        # An empty slice always widens the next, or a gap would be crossed a nanosecond at a time.
+        # Always widen after an empty slice; otherwise a gap could be crossed one nanosecond at a time.
         growth = min(self.goal_rows / rows, _MAX_CORRECTION) if rows else _MAX_CORRECTION
         self.max_width_ns = max(int((abs(until - at) + 1) * growth), 1)
         if self.dense_until is None:
@@ -56,18 +56,18 @@ class _SliceWidth(msgspec.Struct):
 
 
 def is_filtered(plan: SelectPlan) -> bool:
-    """Whether a plan selects rows by more than time and tags."""
+    """Return True if a plan has a row filter in addition to its time range and tag predicates."""
     return any(m.filter is not None for source in plan.sources for m in source.measurements)
 
 
 def row_count(partial: PartialResult) -> int:
-    """Number of raw points in a partial result."""
+    """Return the number of raw points in a partial result."""
     table = partial.tables[0]
     return 0 if table is None else len(table)
 
 
 def correct_share(share: float, rows: int, estimated: float) -> float:
-    """Correct the ratio of real to estimated rows after another slice."""
+    """Return the ratio of actual to estimated rows, updated with the row count of the latest slice."""
     observed = rows / estimated if estimated > 0 else share
     return max(min(max(observed, share / _MAX_CORRECTION), share * _MAX_CORRECTION), _SMALLEST_SHARE)
 
@@ -75,9 +75,10 @@ def correct_share(share: float, rows: int, estimated: float) -> float:
 def time_slices(
     plan: SelectPlan, estimate: RowEstimate, goal_rows: int, *, share: float = 1.0, final: bool = True
 ) -> Generator[Fetch | Emit, PartialResult | None, bool]:
-    """Page a series of the answer by time range; returns whether it has rows before LIMIT and OFFSET.
+    """Yield the steps that page through one result series by time range.
 
-    ``share``: estimated part of the rows that belong to the plan. ``final``: no other series follows.
+    ``share`` is the estimated fraction of the rows that belong to the plan, and ``final`` is True if no other series
+    follows. The generator returns True if the series has any rows before LIMIT and OFFSET are applied.
     """
     limit_left, offset_left = plan.limit, plan.offset
     eager = bool(plan.limit) and not is_filtered(plan)

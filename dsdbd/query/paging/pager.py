@@ -1,8 +1,8 @@
-"""Splits a SELECT into pages, so that a large answer needs bounded memory.
+"""Splits a SELECT into pages, so that a large result uses bounded memory.
 
-Raw points without GROUP BY tags are paged by time range, in the direction of the answer; with GROUP BY tags by group,
-and by time range within a group that is too large. Paging stops when LIMIT is reached. The size of a slice is estimated
-from the extents of the shards, and corrected by the previous slices. Small answers are fetched at once.
+A raw query without GROUP BY tags is paged by time range, in result order. With GROUP BY tags it is paged by group, and
+by time range within any group that is too large. Paging stops once LIMIT is reached. Slice sizes are estimated from the
+shard extents and corrected using earlier slices. A small result is fetched in a single request.
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ from dsdbd.query.paging.steps import Emit, Fetch, RowEstimate, Steps
 from dsdbd.query.schema import Schemas
 
 _MAX_SLICES_TO_TRY = 16
-"""Up to this many slices, a query with selective filters is first fetched at once."""
+"""A query with selective filters is first tried as a single fetch if it would need at most this many slices."""
 
 _FEW_ROWS = 16_384
-"""To aggregate so many rows takes no longer than a second step."""
+"""The number of rows that can be aggregated in the time that one additional fetch would take."""
 
 
 def paginate(plan: SelectPlan, schemas: Schemas, goal_rows: int = 0) -> Steps:
-    """Steps of a SELECT; the caller performs them.
+    """Yield the fetch and emit steps of a SELECT for the caller to perform.
 
-    ``schemas``: those of the plan, whose extents estimate the number of rows. ``goal_rows``: rows of a slice, 0 for the
-    default.
+    ``schemas`` holds the schemas of the plan's measurements, whose extents provide the row estimates. ``goal_rows`` is
+    the target number of rows per slice, or 0 for the default.
     """
     if plan.parts:
         yield from _merged_parts(plan)
@@ -42,11 +42,11 @@ def paginate(plan: SelectPlan, schemas: Schemas, goal_rows: int = 0) -> Steps:
         yield from _single_fetch(plan)
         return
     if not plan.calls and plan.fill == "previous":
-        # A value is carried on from row to row, across slices too.
+        # fill(previous) carries values from row to row, including across slice boundaries.
         yield from _single_fetch(plan)
         return
     if plan.calls:
-        # The first buckets are a small part of more rows, and found in one step or two.
+        # Above this size, the first buckets hold a small fraction of the rows and are found in one or two fetches.
         goal = min(goal, _FEW_ROWS)
     extents = _extents(plan, schemas)
     is_small = sum(one.rows for of_name in extents.values() for one in of_name) <= goal
@@ -74,7 +74,7 @@ def _single_fetch(plan: SelectPlan) -> Steps:
 
 
 def _merged_parts(plan: SelectPlan) -> Steps:
-    """One part of the answer from several time ranges."""
+    """Fetch each time range of the plan separately and emit the merged result as a single part."""
     collected = PartialCollector(plan)
     for part in plan.by_time():
         reply = yield Fetch(part)
@@ -84,7 +84,7 @@ def _merged_parts(plan: SelectPlan) -> Steps:
 
 
 def _extents(plan: SelectPlan, schemas: Schemas) -> dict[str, list[Extent]]:
-    """Extents by measurement, in the order of the answer."""
+    """Return the extents of each measurement, with the measurements in result order."""
     extents: dict[str, list[Extent]] = {}
     for source in plan.sources:
         for measurement in source.measurements:
@@ -94,7 +94,7 @@ def _extents(plan: SelectPlan, schemas: Schemas) -> dict[str, list[Extent]]:
 
 
 def _may_be_small(plan: SelectPlan, total: float, goal: int) -> bool:
-    """Whether the answer may be small although the measurements have many rows."""
+    """Return True if the result may be small even though the measurements have many rows."""
     filtered = is_filtered(plan)
     selective = any(m.predicate != ["and"] for source in plan.sources for m in source.measurements)
     if plan.limit and not filtered:
@@ -143,13 +143,13 @@ def _raw_point_pages(plan: SelectPlan, estimates: Mapping[str, RowEstimate], goa
 
 
 def _mark_last(packs: list[list[str]]) -> Iterator[tuple[list[str], bool]]:
-    """Pair each pack of measurements with whether it is the last one."""
+    """Yield each batch of measurements together with a flag that is True for the last batch."""
     for number, names in enumerate(packs, 1):
         yield names, number == len(packs)
 
 
 def _restrict_to_measurements(plan: SelectPlan, names: list[str]) -> SelectPlan:
-    """Restrict a plan to some of its measurements."""
+    """Restrict a plan to the measurements with the given names."""
     sources = []
     for source in plan.sources:
         measurements = [measurement for measurement in source.measurements if measurement.name in names]

@@ -1,15 +1,18 @@
-"""Divides a scan into time ranges of about equal numbers of rows, so that it needs bounded memory."""
+"""Splitting of a scan into time ranges with similar row counts, so that it uses bounded memory."""
 
 from __future__ import annotations
 
 from dsdbd.query.paging.steps import RowEstimate
 
 _GROWTH = 8
-"""A slice is at most this many times as long as the one before, or shorter after one with too many rows."""
+"""The maximum factor by which a slice grows, and the factor by which it shrinks after having too many rows."""
 
 
 class RowSlices:
-    """The slices of one scan: read ``first_ns`` to ``last_ns``, tell the number of rows, go on until ``done``."""
+    """A cursor over the time slices of a scan.
+
+    Read the range from ``first_ns`` to ``last_ns``, pass its row count to ``advance``, and repeat until ``done``.
+    """
 
     def __init__(self, estimate: RowEstimate, goal_rows: int) -> None:
         self._estimate = estimate
@@ -20,21 +23,24 @@ class RowSlices:
         self._choose_end()
 
     def take_whole(self) -> None:
-        """Try the whole range first."""
+        """Extend the current slice to the end of the time range, to try reading all rows in one request."""
         self.last_ns = self._estimate.max_ns
 
     @property
     def done(self) -> bool:
-        """Whether all slices are read."""
+        """True once all slices have been read."""
         return self.first_ns > self._estimate.max_ns
 
     @property
     def most_rows(self) -> int:
-        """Number of rows above which the slice has to be shortened; 0 where it cannot be."""
+        """The row count above which the current slice must be shortened, or 0 if it cannot be any shorter."""
         return 2 * self._goal_rows if self.last_ns > self.first_ns else 0
 
     def advance(self, rows: int | None) -> None:
-        """Go on after a slice with so many rows; None: it had more than ``most_rows``, and a part of it is next."""
+        """Move to the next slice after reading ``rows`` rows.
+
+        Pass None if the slice exceeded ``most_rows``; a shorter slice with the same start is then tried.
+        """
         length_ns = self.last_ns - self.first_ns + 1
         if rows is None:
             self._width_ns = max(length_ns // _GROWTH, 1)

@@ -15,11 +15,12 @@ from dsdbd.query.logical_plan import SelectPlan
 
 
 class Fetch(msgspec.Struct, frozen=True):
-    """Request for the merged partial result of a plan from all shards.
+    """A request for the partial result of a plan, merged across all shards.
 
-    ``most_rows``: maximum number of rows per node, 0 for any number; the reply is None if there are more. ``groups``:
-    fetch the groups of the plan's series (``run_groups``) instead of their rows. ``onto``: an earlier partial result to
-    merge with this one.
+    Attributes:
+        most_rows: The row limit per node, or 0 for no limit. The reply is None if the limit is exceeded.
+        groups: If True, fetch the groups of the plan's series (``run_groups``) instead of their rows.
+        onto: An earlier partial result to merge with the fetched result.
     """
 
     plan: SelectPlan
@@ -29,9 +30,10 @@ class Fetch(msgspec.Struct, frozen=True):
 
 
 class Emit(msgspec.Struct, frozen=True):
-    """A part of the statement's answer: ``finish`` computes its rows from ``plan`` and ``partial``.
+    """A part of a statement's result, whose rows ``finish`` computes from ``plan`` and ``partial``.
 
-    ``continues``: its first series continues the last one of the previous part. ``last``: no part follows.
+    ``continues`` is True if the first series continues the last series of the previous part. ``last`` is True if no
+    part follows.
     """
 
     plan: SelectPlan
@@ -45,10 +47,13 @@ Steps: TypeAlias = Generator[Fetch | Emit, PartialResult | None, None]
 
 
 class RowEstimate:
-    """Estimated number of rows by time, from the extents of shards, with rows evenly spread in each.
+    """An estimate of the number of rows over time, assuming that rows are evenly spread within each shard extent.
 
-    ``min_ns`` and ``max_ns``: inclusive time range of all rows; ``min_ns`` is above ``max_ns`` if there are none.
-    ``rows``: estimated total. ``shard_count``: number of shards with rows.
+    Attributes:
+        min_ns: The earliest timestamp. It is greater than ``max_ns`` if there are no rows.
+        max_ns: The latest timestamp.
+        rows: The estimated total number of rows.
+        shard_count: The number of shards that have rows.
     """
 
     def __init__(self, extents: Sequence[Extent], min_ns: int, max_ns: int) -> None:
@@ -71,7 +76,7 @@ class RowEstimate:
         self.rows: float = self._total[-1]
 
     def rows_between(self, first_ns: int, last_ns: int) -> float:
-        """Estimated rows between two times, both included."""
+        """Return the estimated number of rows in an inclusive time range."""
         return max(self._rows_before(last_ns + 1) - self._rows_before(first_ns), 0.0)
 
     def _rows_before(self, time_ns: int) -> float:
