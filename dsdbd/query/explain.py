@@ -38,9 +38,9 @@ def explain_plan(
     yield f"time: {', '.join(ranges[:_MOST_RANGES])}{', …' if len(ranges) > _MOST_RANGES else ''}"
     yield from _group_lines(plan)
     if not plan.sources:
-        yield "nothing is read: no name of the select list is a field"
+        yield "nothing is read: the SELECT clause contains no fields"
     elif not nested.inner:
-        yield f"asked: {_paging_text(plan, schemas)}"
+        yield f"fetched: {_paging_text(plan, schemas)}"
     for source in plan.sources:
         if not is_subquery(source.database):
             yield from _source_lines(plan, source, schemas, shards.get((source.database, source.policy), ()))
@@ -83,10 +83,10 @@ def _group_lines(plan: SelectPlan) -> Iterator[str]:
 def _paging_text(plan: SelectPlan, schemas: Schemas) -> str:
     step = next(paginate(plan, schemas), None)
     if not isinstance(step, Fetch):
-        return "nothing, because no shard has rows in this time"
+        return "nothing, because no shard has rows in this time range"
     if step.groups or step.plan != plan:
-        return "part after part, as the client reads"
-    return "at once" if not step.most_rows else f"at once, or part after part above {step.most_rows} rows"
+        return "in pages, as the client reads"
+    return "in one request" if not step.most_rows else f"in one request, or in pages above {step.most_rows} rows"
 
 
 def _source_lines(
@@ -107,7 +107,7 @@ def _source_lines(
 def _condition_text(measurement: MeasurementPlan) -> str:
     parts = []
     if measurement.predicate != ["and"]:
-        parts.append("series chosen by tags")
+        parts.append("series selected by tags")
     if measurement.filter is not None:
         parts.append("rows filtered")
     return f" before WHERE, {', '.join(parts)}" if parts else ""

@@ -333,7 +333,7 @@ def predicate_from_wire(wire: list[Any]) -> TagPredicate:
             return AllOf(tuple(map(predicate_from_wire, parts)))
         case ["or", *parts]:
             return AnyOf(tuple(map(predicate_from_wire, parts)))
-    raise CorruptData(f"a query plan holds a tag predicate that is none: {wire!r:.80}")
+    raise CorruptData(f"a query plan contains an invalid tag predicate: {wire!r:.80}")
 
 
 _encoder = msgspec.msgpack.Encoder()

@@ -91,7 +91,7 @@ def _columns(data: bytes) -> dict[str, Any]:
 def _groups(wire: _Wire) -> GroupSet:
     texts = [_columns(data)[""] for data in wire.texts]
     if any(not pa.types.is_string(one.type) or one.null_count for one in texts):
-        raise CorruptData("a partial query result has groups that are not named by texts")
+        raise CorruptData("a partial query result has group names that are not strings")
     codes = _columns(wire.groups)
     codes_of = [_places(codes[str(number)], len(one)) for number, one in enumerate(texts)]
     return GroupSet(texts[0], codes_of[0], tuple(texts[1:]), tuple(codes_of[1:]))
@@ -101,14 +101,14 @@ def _places(array: Any, size: int) -> Any:
     """Return the indices as a NumPy array. Raises CorruptData unless all are int32 values in [0, ``size``)."""
     places = array.to_numpy()
     if places.dtype != np.int32 or (len(places) and (int(places.min()) < 0 or int(places.max()) >= size)):
-        raise CorruptData("a partial query result names a group or series it does not hold")
+        raise CorruptData("a partial query result references a group or series that it does not contain")
     return places
 
 
 def _numbers(array: Any) -> Any:
     numbers = array.to_numpy()
     if numbers.dtype != np.int64:
-        raise CorruptData("a partial query result has times that are none")
+        raise CorruptData("a partial query result has invalid timestamps")
     return numbers
 
 
@@ -120,7 +120,7 @@ def _column(array: Any) -> Column:
     if not pa.types.is_dictionary(array.type):
         return Column.from_arrow(array)
     if array.type.index_type != pa.int32() or array.type.value_type != pa.string():
-        raise CorruptData("a partial query result has strings that are none")
+        raise CorruptData("a partial query result has an invalid string column")
     return Column(FieldType.STRING, array, None if array.null_count == 0 else np.asarray(array.is_valid()))
 
 

@@ -59,8 +59,8 @@ def forecasts(
     size = int(np.maximum(spans, 0).sum()) + ahead * len(starts)
     if size > MAX_FORECAST_VALUES:
         raise RequestError(
-            f"{transform.name}() has to find a fit for {size} values, the limit is {MAX_FORECAST_VALUES}; use a longer "
-            "interval, a shorter range, or fewer groups"
+            f"{transform.name}() would have to fit {size} values, the limit is {MAX_FORECAST_VALUES}; use a "
+            "longer interval, a shorter range, or fewer groups"
         )
     sources: list[int] = []
     times: list[int] = []

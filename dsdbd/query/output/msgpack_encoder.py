@@ -116,8 +116,8 @@ class MsgpackDocument:
             self.size_bytes += len(piece)
             if self.size_bytes > self._most_bytes:
                 raise RequestError(
-                    f"the answer takes more than {self._most_bytes >> 20} MB of MessagePack; ask for fewer points, for "
-                    "chunks (chunked=true), or for JSON"
+                    f"the MessagePack response exceeds {self._most_bytes >> 20} MB; request fewer points, a "
+                    "chunked response (chunked=true), or JSON"
                 )
             yield b""
         series.rows += len(rows)
