@@ -1,4 +1,4 @@
-"""Names the zones that cannot hold their replicas, for ``dsdb status``. Pure."""
+"""Reports zones that cannot hold their share of replicas, for ``dsdb status``. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ _MOST_POLICIES = 3
 
 
 def shortages(state: MetaState, full: Collection[int]) -> Iterator[str]:
-    """A sentence for each zone with too few data nodes, or too little room, for the policies of the cluster.
+    """Yield a message for each zone that lacks the data nodes or disk space for its share of replicas.
 
-    ``full``: data nodes whose disks have no room. Those that are down are expected back.
+    ``full`` lists the data nodes whose disks are full. Nodes that are down are expected to recover, and still count.
     """
     staying = [node for node in state.data_nodes if not node.draining]
     if not all(node.zone for node in staying):
@@ -29,7 +29,7 @@ def shortages(state: MetaState, full: Collection[int]) -> Iterator[str]:
     for database in state.databases.values():
         for policy in database.policies.values():
             copies = min(policy.replica_n, len(staying))
-            # With fewer replicas than zones any zone may be passed over, as long as enough others are left.
+            # With fewer replicas than zones, any zone can be skipped as long as enough other zones have capacity.
             needed = copies // len(nodes) or int(len(able) < copies)
             for zone in nodes:
                 if able[zone] < needed:
@@ -46,7 +46,7 @@ def shortages(state: MetaState, full: Collection[int]) -> Iterator[str]:
 
 
 def nodes_without_zone(state: MetaState) -> list[str]:
-    """The notice about data nodes that say no zone although others do."""
+    """Return a notice if some data nodes have no zone configured while other data nodes do."""
     found = [str(node.id) for node in state.data_nodes if not node.zone]
     if not found or not zones.are_set(state.data_nodes):
         return []

@@ -1,6 +1,7 @@
-"""Shards that this node is just taking over: it answers nothing about them before it holds every confirmed write.
+"""Tracks shards that this node is taking over and must not serve until it has every acknowledged write.
 
-Repair and reads ask here whether a shard is ready; ``transfer.takeover`` does the work and reports the end.
+Repair and reads use this module to check whether a shard is ready. ``transfer.takeover`` performs the takeover and
+reports its completion.
 """
 
 from __future__ import annotations
@@ -21,11 +22,12 @@ if TYPE_CHECKING:
 
 
 class PendingTakeover(msgspec.Struct):
-    """The takeover of one shard; ``shard`` still names its former owners.
+    """The state of one shard takeover. ``shard`` still lists the previous owners.
 
-    ``replaces``: the owner whose place this node takes, 0 for none. ``since_versions``: for each former owner the
-    version below which this node already holds its rows. ``synced``: former owners whose newer rows have been pulled
-    as well, after the metadata made this node an owner. ``overdue``: some former owner has failed for long.
+    ``replaces`` is the owner that this node replaces, or 0. ``since_versions`` maps each previous owner to the version
+    below which this node already has its rows. ``synced`` holds the previous owners whose newer rows have also been
+    pulled since this node became an owner. ``overdue`` is True if pulls from a previous owner have been failing for a
+    long time.
     """
 
     shard: Shard
@@ -38,22 +40,22 @@ class PendingTakeover(msgspec.Struct):
 
 
 class PendingTakeovers:
-    """The pending takeovers of one node by shard id. Use it on the event loop, except where a method allows more."""
+    """This node's pending shard takeovers, by shard ID. Must be used on the event loop, except where noted."""
 
     def __init__(self, node: LocalNode) -> None:
         self._node = node
         self.by_shard: dict[int, PendingTakeover] = {}
 
     def is_pending(self, shard_id: int) -> bool:
-        """Whether this node, if it owns the shard, may still miss confirmed writes. Any thread may call it."""
+        """Return True if this node is taking over the shard and may be missing acknowledged writes. Thread-safe."""
         return shard_id in self.by_shard
 
     def overdue(self) -> list[int]:
-        """Shards whose takeover has been waiting for a former owner for long. Any thread may call it."""
+        """Return the shards whose takeover has been waiting a long time for a previous owner. Thread-safe."""
         return sorted(shard_id for shard_id, takeover in tuple(self.by_shard.items()) if takeover.overdue)
 
     async def wait_for(self, places: Iterable[ShardPlace], timeout_s: float) -> None:
-        """Wait until this node may answer for all of these shards. Raises ShardUnavailable."""
+        """Wait until this node can serve all the given shards. Raises ShardUnavailable on timeout."""
         if not self.by_shard:
             return
         pending = {place.shard.id: self.by_shard[place.shard.id] for place in places if place.shard.id in self.by_shard}
@@ -68,7 +70,7 @@ class PendingTakeovers:
             ) from None
 
     def finish(self, shard_id: int) -> None:
-        """End a takeover: the shard is complete here, or this node does not become its owner."""
+        """Finish a takeover, because the local replica is complete or this node will not become an owner."""
         takeover = self.by_shard.pop(shard_id, None)
         if takeover is not None:
             takeover.finished.set()

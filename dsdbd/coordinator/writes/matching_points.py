@@ -37,7 +37,7 @@ class MatchingPoints:
         self._tag_keys = tag_keys
         self._parts: dict[_TagValues, list[Int64s]] = {}
         self._coalesced: dict[_TagValues, tuple[Int64s, Bools]] = {}
-        """By series the sorted timestamps, and whether a surviving point lies before each one and after the last."""
+        """For each series, the sorted timestamps and flags that mark the gaps at which a range must end."""
 
     def add(self, batches: Sequence[Any]) -> None:
         """Add points that match the condition."""

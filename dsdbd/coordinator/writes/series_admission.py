@@ -168,9 +168,9 @@ class SeriesAdmission:
     async def _check_shard(
         self, shard: Shard, series: dict[str, list[bytes]], restricting: AbstractSet[int]
     ) -> tuple[list[bytes], SeriesVerdict | None]:
-        """Return the series that an owner rejects and no owner has, and a verdict with the reason, if there is one."""
+        """Return the series that an owner rejects and no owner already has, and the rejecting verdict, if any."""
         request = SeriesRequest(shard.id, self._node.metadata.state.index, series)
-        # One owner decides first. Otherwise, concurrent writes would fill each owner's room with different series.
+        # One owner decides first. Otherwise, concurrent writes could fill each owner's quota with different series.
         first, *others = sorted(restricting & set(shard.owners))
         verdicts = [await self._ask(first, request)]
         request = msgspec.structs.replace(request, rejected=verdicts[0].rejected)
@@ -187,7 +187,7 @@ class SeriesAdmission:
         return [keys[position] for position in np.flatnonzero(rejected).tolist()], refusal
 
     async def _ask(self, owner: int, request: SeriesRequest) -> SeriesVerdict:
-        """Return an owner's verdict. An owner that is unavailable rejects nothing: it gets the points as hints."""
+        """Return an owner's verdict. An unavailable owner rejects nothing, and later receives the points as hints."""
         node = self._node
         if owner == node.data_id:
             return await self._decide(request)
@@ -209,7 +209,7 @@ class SeriesAdmission:
     # --- the owner
 
     async def serve(self, body: bytes) -> bytes:
-        """Return the verdict on another coordinator's request."""
+        """Handle a series check from another coordinator, and return the encoded verdict."""
         try:
             request = decode_msgpack(body, SeriesRequest)
         except msgspec.MsgspecError as error:
@@ -227,7 +227,7 @@ class SeriesAdmission:
         try:
             return await asyncio.to_thread(self._verdict, store, key_of(place), request, database, shard_ids, limit)
         except OSError:
-            # One owner's disk must not fail a write that the other owners can store.
+            # A disk error on one owner must not fail a write that the other owners can store.
             return SeriesVerdict()
 
     def _verdict(
@@ -285,7 +285,7 @@ def _union(masks: Sequence[bytes], count: int) -> Bools:
 def _series_by_shard(
     points: Sequence[Points], policy: RetentionPolicy, owners: AbstractSet[int]
 ) -> list[tuple[Shard, dict[str, list[bytes]]]]:
-    """Return the series keys by measurement, for each shard of the points that has one of some owners."""
+    """Return the series keys by measurement for each target shard that is owned by any of ``owners``."""
     by_shard = split_by_shard(points, policy.shard_groups, may_join=True)
     return [(shard, _series_of(parts)) for shard, parts in by_shard if not owners.isdisjoint(shard.owners)]
 
@@ -304,7 +304,7 @@ def _series_of(points: Sequence[Points]) -> dict[str, list[bytes]]:
 
 
 def _without(points: Sequence[Points], keys: AbstractSet[bytes], policy: RetentionPolicy | None) -> Sequence[Points]:
-    """Return the points without those of some series. With a ``policy``, also drop those that have a new field."""
+    """Remove the points of the series in ``keys``. If ``policy`` is given, also remove points with a new field."""
 
     def is_new(measurement: str, field: str) -> bool:
         return policy is not None and field not in (policy.schema.get(measurement) or ())

@@ -1,4 +1,7 @@
-"""Maps points to shards: by time to a shard group, by the hash of the series to a shard of it. Pure."""
+"""Maps points to shards: the timestamp selects the shard group, and the series hash selects the shard.
+
+This module performs no I/O.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ try:
 except ImportError:
 
     def divide_samples(samples: Samples, part_of: Int64s) -> list[tuple[int, Samples]]:
-        """Return the number and the samples of each part."""
+        """Partition the samples, and return each partition's index with its samples."""
         return list(samples.divide(part_of))
 
 
@@ -35,7 +38,7 @@ _start = attrgetter("start_ns")
 
 
 def is_covered(points: Sequence[Points], policy: RetentionPolicy, now_ns: int) -> bool:
-    """Whether there is a live shard group for every row, and none is beyond retention."""
+    """Return True if every row falls in a live shard group and no row is beyond the retention policy."""
     times = _times(points)
     first_ns, last_ns = _time_range(times)
     if policy.duration_ns and first_ns < now_ns - policy.duration_ns:
@@ -45,11 +48,11 @@ def is_covered(points: Sequence[Points], policy: RetentionPolicy, now_ns: int) -
 
 
 def have_first_types(points: Sequence[Points], policy: RetentionPolicy) -> bool:
-    """Whether no field has another type than the first one, neither in these points nor in earlier ones.
+    """Return True if every field is registered with its type here, and its measurement has had no type change.
 
-    One of several types has to be looked at, because one holds in each shard group.
+    A field with several types needs a further check, because the valid type depends on the shard group.
     """
-    # Thousands of these may be of one measurement with thousands of fields.
+    # Cache schema lookups, because one measurement can have thousands of fields.
     schemas: dict[str, Mapping[str, FieldType]] = {}
     for measurement, key, kind in columns_of(points):
         known = schemas.get(measurement)
@@ -64,7 +67,7 @@ def have_first_types(points: Sequence[Points], policy: RetentionPolicy) -> bool:
 
 
 def uncovered_times(points: Sequence[Points], policy: RetentionPolicy, at_most: int) -> list[int]:
-    """Times (ns, ascending) that no shard group covers: the first one in every interval of the policy, ``at_most``."""
+    """Return the first uncovered timestamp in each shard group interval, ascending, up to ``at_most`` of them."""
     if not points:
         return []
     times = _times(points)
@@ -78,7 +81,7 @@ def uncovered_times(points: Sequence[Points], policy: RetentionPolicy, at_most: 
 
 
 def covered_rows(part: Points, groups: Sequence[ShardGroup]) -> Bools:
-    """bool[n]: the rows whose times a shard group covers."""
+    """Return a boolean mask of the rows whose timestamps fall in one of the shard groups."""
     return group_positions(part.time_ns, groups) >= 0
 
 
@@ -92,9 +95,9 @@ class ShardPoints(NamedTuple):
 def split_by_shard(
     points: Sequence[Points], groups: Sequence[ShardGroup], *, may_join: bool = False
 ) -> list[ShardPoints]:
-    """The points of every shard that gets some; rows keep their order. Every time must be covered by a group.
+    """Group points by shard, preserving row order. Every timestamp must fall in one of the shard groups.
 
-    ``may_join``: tables that would be cut into many small ones become samples.
+    If ``may_join`` is true, tables that would be split into many small tables are converted to samples.
     """
     if type(points) is Samples:
         return _split_samples(points, groups) if points else []
@@ -102,7 +105,7 @@ def split_by_shard(
     parts = [part for part in points if len(part)]
     if not parts:
         return []
-    # There may be thousands of parts with a few rows each, so the groups of all rows are found at once.
+    # There may be thousands of small tables, so look up the shard groups of all rows in one vectorized call.
     times = _times(parts)
     only = _only_group(*_time_range(times), groups)
     if only is not None:
@@ -110,7 +113,7 @@ def split_by_shard(
             _route_by_series(part, only, routed)
         return [ShardPoints(*found) for found in routed.values()]
     group_of_row = group_positions(times, groups)
-    # Where a row is in another group than the one before it; the last entry ends the last part.
+    # The row offsets at which the shard group changes, followed by the total row count.
     cuts = [*(np.flatnonzero(np.diff(group_of_row)) + 1).tolist(), len(times)]
     if may_join and _are_cut_small(parts, group_of_row, len(cuts)):
         return _split_samples(Samples.of_tables(parts), groups)
@@ -130,7 +133,10 @@ def split_by_shard(
 
 
 def _are_cut_small(parts: Sequence[Points], group_of_row: Int64s, stretches: int) -> bool:
-    """Whether tables would be cut into many small ones; ``stretches``: of neighbouring rows in one group."""
+    """Return True if splitting by shard group would produce many small tables.
+
+    ``stretches`` is the number of runs of consecutive rows that fall in the same shard group.
+    """
     pieces = len(parts) * len(np.unique(group_of_row)) if stretches > len(parts) else stretches
     pieces = min(pieces, stretches + len(parts))
     columns = sum([len(part.fields) for part in parts])
@@ -139,7 +145,7 @@ def _are_cut_small(parts: Sequence[Points], group_of_row: Int64s, stretches: int
 
 
 def _split_samples(samples: Samples, groups: Sequence[ShardGroup]) -> list[ShardPoints]:
-    """Samples, at least one, by shard."""
+    """Group a non-empty set of samples by shard."""
     only = _only_group(*_time_range(samples.time_ns), groups)
     if only is not None:
         if len(only.shards) == 1:
@@ -165,7 +171,10 @@ def _hashes(keys: Sequence[bytes]) -> npt.NDArray[np.uint64]:
 
 
 def _split_by_time(part: Points, starts: list[int], positions: list[int]) -> Iterator[tuple[int, Points]]:
-    """The rows of each group, and its position; a stretch of rows begins at each of ``starts``, in those groups."""
+    """Yield the index and the rows of each shard group.
+
+    ``starts`` holds the first row of each run of rows, and ``positions`` holds that run's shard group index.
+    """
     if len(starts) == 1:
         yield positions[0], part
     elif sorted(set(positions)) == positions:
@@ -178,35 +187,35 @@ def _split_by_time(part: Points, starts: list[int], positions: list[int]) -> Ite
 
 
 def _route_by_series(part: Points, group: ShardGroup, routed: dict[int, tuple[Shard, list[Points]]]) -> None:
-    """Add rows, whose times the group covers, to the shards of their series."""
-    # The hash is taken per series of the batch, not per row.
+    """Add rows that fall in ``group`` to ``routed``, choosing the shard by series hash."""
+    # Hash each series once, instead of once per row.
     count = len(group.shards)
     shard_of_series = [series_hash(key) % count for key in part.series] if count > 1 else [0]
     numbers = sorted(set(shard_of_series))
     for number in numbers:
         selected = part
         if len(numbers) > 1:
-            # A shard must not get series without points: its index would list them.
+            # A shard must not receive series without points, because its index would list them.
             selected = part.select(np.flatnonzero((np.array(shard_of_series) == number)[part.series_index]))
         shard = group.shards[number]
         routed.setdefault(shard.id, (shard, []))[1].append(selected)
 
 
 def _times(points: Sequence[Points]) -> Int64s:
-    """The times of all rows."""
+    """Return the timestamps of all rows."""
     if type(points) is Samples:
         return points.time_ns
     return points[0].time_ns if len(points) == 1 else np.concatenate([part.time_ns for part in points])
 
 
 def _time_range(times_ns: Int64s) -> tuple[int, int]:
-    """The first and the last time."""
-    # ``min`` and ``max`` have five times the fixed cost.
+    """Return the minimum and maximum timestamp."""
+    # ``min`` and ``max`` have five times the per-call overhead of ``argmin`` and ``argmax``.
     return times_ns.item(times_ns.argmin()), times_ns.item(times_ns.argmax())
 
 
 def _only_group(first_ns: int, last_ns: int, groups: Sequence[ShardGroup]) -> ShardGroup | None:
-    """The one group that covers all times from ``first_ns`` to ``last_ns``, or None."""
+    """Return the single shard group that covers ``first_ns`` through ``last_ns``, or None."""
     position = bisect_right(groups, first_ns, key=_start) - 1
     if position < 0 or last_ns >= groups[position].end_ns:
         return None
@@ -214,7 +223,7 @@ def _only_group(first_ns: int, last_ns: int, groups: Sequence[ShardGroup]) -> Sh
 
 
 def group_positions(times_ns: Int64s, groups: Sequence[ShardGroup]) -> Int64s:
-    """Position in ``groups`` for each time, -1 where none covers it."""
+    """Return the index in ``groups`` for each timestamp, or -1 if no shard group covers it."""
     if not groups:
         return np.full(len(times_ns), -1, dtype=np.int64)
     starts = np.array([group.start_ns for group in groups], dtype=np.int64)

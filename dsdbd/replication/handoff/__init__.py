@@ -1,12 +1,13 @@
-"""Hinted handoff: a coordinator stores writes and deletions for owners that missed them, and delivers them later.
+"""Hinted handoff: a coordinator stores writes and deletes for owners that missed them, and delivers them later.
 
-``service`` decides when to deliver, ``queue`` is the durable queue of one owner, ``coalesce`` merges small hints into
-few requests. A hint is stored once every owner has answered or failed, so that the client's answer does not wait for
-it. Where no owner stored a write there is no hint either, so that "nothing was stored" stays true; at consistency level
-``any`` the queue itself counts as an owner. Hints may arrive in any order, because each row carries its version.
+``service`` schedules delivery, ``queue`` is the durable queue for one owner, and ``coalesce`` merges small hints into
+fewer requests. A hint is stored after every owner has responded or failed, so it does not delay the response to the
+client. If no owner stored a write, no hint is stored, so that the error "nothing was stored" remains true. The
+exception is consistency level ``any``, at which a hint counts as an acknowledgement. Hints may be delivered in any
+order, because each row carries its version.
 
-A crash right after the answer to a client can lose a hint before it is stored; ``repair.coordinator_crash`` makes up
-for that. A stored hint survives a crash. One that was delivered just before may be delivered again, which changes
-nothing. A hint that cannot be stored, expires or is refused is noted by shard, and ``repair.lost_hints`` has its owner
-repaired.
+A crash immediately after the response to a client can lose a hint that is not yet stored; ``repair.coordinator_crash``
+handles that case. Stored hints survive a crash. A hint that was delivered just before a crash may be delivered again,
+which is harmless. If a hint cannot be stored, expires or is rejected, its shard is recorded, and ``repair.lost_hints``
+triggers a repair of the owner.
 """

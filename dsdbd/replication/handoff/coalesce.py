@@ -1,6 +1,7 @@
-"""Merges hints for one shard, so that an owner that is back takes hundreds with one request. Pure.
+"""Merges hints for the same shard, so that a recovered owner can receive hundreds of them in one request.
 
-Each row keeps the version of its write, so the result is the same as if the writes had come one by one, in any order.
+Each row keeps the version of its write, so the result is the same as applying the writes individually, in any order.
+This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -21,20 +22,20 @@ if TYPE_CHECKING:
     from dsdbd.storage import ShardKey
 
 MOST_BYTES = 64 << 10
-"""Size up to which a record is merged with others; a request of its own costs little for a larger one."""
+"""The maximum size of a record that is merged. For larger records, the per-request overhead is negligible."""
 MOST_REQUESTS = 16
-"""Requests at the same time."""
+"""The maximum number of concurrent hint delivery requests to one owner."""
 
 
 class MergedHints(NamedTuple):
-    """The content of one request: ``record``, merged from the given records at ``places``."""
+    """The payload of one request: ``record``, which was merged from the input records at the indexes ``places``."""
 
     places: tuple[int, ...]
     record: Record
 
 
 def merge_hints(records: Sequence[Record], most: int) -> list[MergedHints]:
-    """The first ``most`` records or somewhat fewer, merged into as few requests as possible."""
+    """Merge up to ``most`` leading records into as few requests as possible."""
     merged: list[MergedHints] = []
     found: dict[ShardKey, list[tuple[int, Batch]]] = {}
     for place, record in enumerate(records[:most]):
@@ -57,20 +58,20 @@ def merge_hints(records: Sequence[Record], most: int) -> list[MergedHints]:
 
 
 def _small_batch(record: Record) -> Batch | None:
-    """The batch of a record that may be merged with others; None for any other record."""
+    """Return a record's decoded batch if the record can be merged with others, and None otherwise."""
     if record.kind is not RecordKind.WRITE or len(record.payload) > MOST_BYTES:
         return None
     try:
         batch = decode_batch(bytes(record.payload))
     except CorruptData:
-        return None  # sent as it is, so that its owner refuses it
+        return None  # Send the record unmerged, so that the owner rejects only this record.
     names = {points.measurement for points in batch.points}
-    # Rows of the same version count in the order of the batch.
+    # Rows with the same version are applied in batch order, so do not merge a batch that repeats a measurement.
     return batch if len(names) == len(batch.points) else None
 
 
 def merge_batches(batches: Sequence[Batch]) -> Batch:
-    """One batch with the rows of all, each with its version."""
+    """Merge batches into one batch, preserving the version of each row."""
     alike: dict[tuple[object, ...], list[Points]] = {}
     for batch in batches:
         for points in batch.points:

@@ -1,4 +1,4 @@
-"""The request that deletes points at another owner, sent at once or later as a hint."""
+"""The request that deletes points on another owner, sent either immediately or later as a hint."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ if TYPE_CHECKING:
 
 
 class DeleteRequest(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
-    """Tells an owner to delete points; ``shards``: ids, each with the index of its deletions in ``tombstones``.
+    """A request that tells an owner to delete points.
 
-    ``metadata_index``: of the metadata in which the coordinator found the shards. The tombstones are encoded as in a
-    shard's file.
+    ``shards`` pairs each shard ID with an index into ``tombstones``, whose entries are encoded as in a shard's
+    tombstone file. ``metadata_index`` is the index of the metadata in which the coordinator looked up the shards.
     """
 
     version: int
@@ -27,6 +27,6 @@ class DeleteRequest(msgspec.Struct, array_like=True, forbid_unknown_fields=True)
 
 
 def encode_delete_hint(key: ShardKey, encoded: bytes, metadata_index: int) -> bytes:
-    """The request that delivers the hint of a deletion in one shard. Raises CorruptData."""
+    """Encode the request that delivers a hinted delete for one shard. Raises CorruptData."""
     version = max((one.version for one in decode_tombstones(encoded)), default=0)
     return encode(DeleteRequest(version, metadata_index, [(key.shard_id, 0)], [encoded]))

@@ -1,7 +1,7 @@
-"""The hint queue for one owner: files on disk with the records of the write-ahead log.
+"""The on-disk hint queue for one owner, which uses the WAL record format.
 
-Files are read from the oldest on; ``cursor`` beside them says how far they were delivered. A crash loses at most the
-newest cursor: some hints are then delivered again, which changes nothing, because every row carries its version.
+Files are read oldest first, and the ``cursor`` file records how far delivery has progressed. A crash loses at most the
+latest cursor update. Some hints are then delivered again, which is harmless because every row carries its version.
 """
 
 from __future__ import annotations
@@ -30,27 +30,30 @@ from dsdbd.system.free_space import Disks
 _CURSOR = "cursor"
 _QUARANTINE_FILE = "aside.wal"
 MAX_QUARANTINE_BYTES = 16 << 20
-"""Refused records kept for inspection; of further ones only the shard is noted."""
+"""The size limit for rejected records that are kept for inspection. Beyond it, only the shard is recorded."""
 FILE_AGE_S = 3600.0
-"""Age at which a file takes no more hints: it expires as a whole, by the age of its newest record."""
+"""The age at which a queue file is rotated. A file expires as a whole, based on the age of its newest record."""
 
 
 class QueueFull(Overloaded):
-    """The queue of an owner holds as many bytes as it may."""
+    """Raised when an owner's hint queue has reached its size limit."""
 
 
 class HandoffQueue:
-    """A durable queue with a size limit; any thread may call it, one at a time works. Raises OSError on a disk error.
+    """A durable, size-limited queue of hints. Thread-safe. Methods raise OSError on disk errors.
 
-    ``lost_shards``: shards with hints that were not stored or not delivered, which repair has to compare.
-    ``unreadable``: reasons why files were dropped whose shards are unknown. ``quarantined_bytes``: of refused records
-    and damaged files, which will not be delivered.
+    ``lost_shards`` holds the shards that need repair because hints for them were not stored or not delivered.
+    ``unreadable`` holds the errors for discarded files whose shards are unknown. ``quarantined_bytes`` is the size of
+    the rejected records and corrupt files, which will not be delivered.
     """
 
     def __init__(
         self, directory: Path, *, max_size_bytes: int, segment_bytes: int = 16 << 20, disks: Disks | None = None
     ) -> None:
-        """``disks`` knows how much space hints leave free on the disk of ``hh``; without it they may fill the disk."""
+        """Open the queue in ``directory``.
+
+        ``disks`` enforces the free space reserve on the ``hh`` disk. Without it, hints can fill the disk.
+        """
         durable_files.make_dirs(directory)
         self.directory = directory
         self.lost_shards: set[ShardKey] = set()
@@ -62,36 +65,36 @@ class HandoffQueue:
         self._lock = threading.Lock()
         files = log_files(directory)
         self._cursor = self._stored_cursor()
-        # Numbers of deleted files are not used again: the cursor would skip the new file.
+        # Never reuse the number of a deleted file, because the cursor would skip the new file.
         newest = max([self._cursor[0], *(number for number, _ in files)])
         self._log = LogWriter(directory, newest, min(segment_bytes, max(max_size_bytes // 4, 1 << 10)))
         self._begun = (newest, 0.0)
         self._sizes = {number: path.stat().st_size for number, path in files}
-        # For a file of an earlier run only the time of its last record is known.
+        # For a file written before the restart, only the time of its last record is known.
         self._since_s = {number: path.stat().st_mtime for number, path in files}
         self._records: tuple[int, list[tuple[int, Record]], int] | None = None
         self._trim_quarantine()
 
     @property
     def size_bytes(self) -> int:
-        """Bytes of the files with undelivered hints."""
+        """The total size of the files that contain undelivered hints."""
         return sum(self._sizes.values())
 
     @property
     def empty(self) -> bool:
-        """Whether every hint was delivered."""
+        """True if all hints have been delivered."""
         return not self._sizes
 
     def oldest_s(self) -> float:
-        """Age in seconds of the first record of the oldest file; 0 for an empty queue. Reads nothing.
+        """Return the age in seconds of the oldest file's first record, or 0 if the queue is empty. Performs no I/O.
 
-        Of a file of an earlier run it is the age of its last record.
+        For a file written before the last restart, the age of its last record is used.
         """
         oldest = min(tuple(self._since_s.values()), default=None)
         return 0.0 if oldest is None else max(0.0, time.time() - oldest)
 
     def append(self, records: list[Record]) -> None:
-        """Append hints; durable on return. Raises QueueFull, DiskFull, OSError; nothing is stored then."""
+        """Durably append hints. Raises QueueFull, DiskFull or OSError, in which case nothing is stored."""
         size = sum(len(piece) for record in records for piece in encode_record(record))
         with self._lock:
             if self.size_bytes + size > self._max_size_bytes:
@@ -113,7 +116,7 @@ class HandoffQueue:
                 self._records = None
 
     def next(self, max_bytes: int) -> list[tuple[Position, Record]]:
-        """The oldest undelivered hints, at least one and not much more than ``max_bytes``; empty at the end."""
+        """Return the oldest undelivered hints, up to ``max_bytes`` but at least one, unless the queue is empty."""
         with self._lock:
             while self._sizes:
                 number = min(self._sizes)
@@ -133,12 +136,12 @@ class HandoffQueue:
             return []
 
     def delivered(self, position: Position) -> None:
-        """Advance the cursor past this record; on disk with the next ``save``."""
+        """Advance the cursor past the record at ``position``. The next call to ``save`` persists the cursor."""
         with self._lock:
             self._cursor = max(self._cursor, position)
 
     def save(self) -> None:
-        """Write the cursor, and delete files that are delivered."""
+        """Persist the cursor, and delete fully delivered files."""
         with self._lock:
             for number in [one for one in self._sizes if one < self._cursor[0]]:
                 self._drop_file(number)
@@ -148,7 +151,7 @@ class HandoffQueue:
             durable_files.write_atomic(self.directory / _CURSOR, msgspec.json.encode(self._cursor))
 
     def quarantine(self, record: Record) -> None:
-        """Move a record that its owner always refuses out of the queue, and keep it as far as there is room."""
+        """Quarantine a record that its owner rejects permanently. The record is saved if the size limit allows."""
         with self._lock:
             self.quarantined += 1
             self.lost_shards.add(record.key)
@@ -160,7 +163,7 @@ class HandoffQueue:
                 self.quarantined_bytes += len(data)
 
     def quarantine_oldest_file(self) -> None:
-        """Move the oldest file, which cannot be read, to ``corrupt``, so that those behind it can be delivered."""
+        """Move the oldest file, which is unreadable, to ``corrupt``, so that later files can be delivered."""
         with self._lock:
             if not self._sizes:
                 return
@@ -174,10 +177,10 @@ class HandoffQueue:
             self._trim_quarantine()
 
     def expire(self, max_age_s: float) -> int:
-        """Drop files whose newest record is older than this, and note their shards as lost; returns how many files.
+        """Delete files whose newest record is older than ``max_age_s``, and return the number of files deleted.
 
-        A file that cannot be read is dropped as well, and named in ``unreadable``. Quarantined records and files of
-        that age go with them.
+        Their shards are added to ``lost_shards``. An expired file that cannot be read is also deleted, and is reported
+        in ``unreadable``. Quarantined records and files expire at the same age.
         """
         with self._lock:
             old_s = time.time() - max_age_s
@@ -192,13 +195,13 @@ class HandoffQueue:
             return len(doomed)
 
     def close(self) -> None:
-        """Write the cursor and close the files."""
+        """Persist the cursor and close the queue files."""
         self.save()
         with self._lock:
             self._log.close()
 
     def _read(self, number: int) -> Iterable[tuple[int, Record]]:
-        """The good records of one file; they stay in memory until another file is read."""
+        """Return the valid records of a file. They are cached until a different file is read."""
         size = self._sizes.get(number, 0)
         if self._records is None or self._records[0] != number or self._records[2] != size:
             path = self.directory / f"{number:08d}.wal"
@@ -222,7 +225,7 @@ class HandoffQueue:
             self._trim_quarantine()
 
     def _corrupt_files(self) -> list[tuple[float, int, Path]]:
-        """Modification time, size and path of every file in ``corrupt``, the oldest first."""
+        """Return the modification time, size and path of every file in ``corrupt``, oldest first."""
         found = []
         with contextlib.suppress(FileNotFoundError):
             for path in (self.directory / CORRUPT_DIR).iterdir():
@@ -244,11 +247,11 @@ class HandoffQueue:
         self.quarantined_bytes = left + (quarantined.stat().st_size if quarantined.exists() else 0)
 
     def _drop_file(self, number: int) -> None:
-        """Delete a file. After a crash before the cursor is written nothing is sent twice: the file is gone."""
+        """Delete a queue file. Its hints are not resent, even after a crash before the cursor is saved."""
         if number == self._log.sequence:
             self._log.close()
         (self.directory / f"{number:08d}.wal").unlink(missing_ok=True)
-        # The age goes first, so that no reader finds an age for an empty queue.
+        # Remove the age first, so that a concurrent reader never sees an age for an empty queue.
         self._since_s.pop(number, None)
         self._sizes.pop(number, None)
         if self._records is not None and self._records[0] == number:

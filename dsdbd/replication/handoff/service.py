@@ -1,7 +1,7 @@
-"""Hinted handoff: a coordinator keeps the writes and deletions that an owner missed on disk, and delivers them later.
+"""Hinted handoff: a coordinator queues on disk the writes and deletes that an owner missed, and replays them later.
 
-Hints are never lost silently: a shard whose hints could not be kept or delivered is noted for its owner in
-``lost.json``, in ``/health`` and in the counters, and repaired by ``repair.lost_hints``.
+Hints are never lost silently. If a hint cannot be stored or delivered, its shard and owner are recorded in
+``lost.json``, reported in ``/health`` and the statistics, and repaired by ``repair.lost_hints``.
 """
 
 from __future__ import annotations
@@ -46,38 +46,38 @@ _Args = ParamSpec("_Args")
 _Result = TypeVar("_Result")
 _LOST_FILE = "lost.json"
 _SEND_BYTES = 4 << 20
-"""Hints read from a queue at a time."""
+"""The maximum number of bytes to read from a hint queue at a time."""
 _BARRIER_TIMEOUT_S = 5.0
 _MOST_REFUSALS = 10
-"""Failures at one hint that are not the request's fault, or of the disk at one file, before it is quarantined."""
+"""The number of consecutive failures after which a rejected hint or an unreadable queue file is quarantined."""
 _TIME_CHECKS, _TIME_PAUSE_S = 100, 0.1
-"""How often a start checks whether a majority of the nodes has told the time, before it delivers without."""
+"""The number and interval of startup checks for an agreed cluster time, after which delivery starts without it."""
 _POLL_S = 0.5
-"""How often a waiting sender checks whether the owner answers probes again."""
+"""How often a sender that is backing off checks whether the owner is reachable again."""
 _MAX_CONCURRENT = 256
-"""Hints sent to an owner at the same time: one after another, each would wait for a sync of the owner's log."""
+"""The maximum number of hints in flight to an owner. Sent sequentially, each hint would wait for a WAL sync."""
 _COUNTED = ("kept", "delivered", "refused", "dropped", "expired", "lostShards", "bytes", "oldestSeconds", "asideBytes")
 
 
 class _Target(msgspec.Struct):
-    """The hints for one owner: its queue, the writers that wait for the next sync, and the state of the delivery."""
+    """The handoff state for one owner: its queue, the writers waiting for the next sync, and the delivery state."""
 
     owner: int
     queue: HandoffQueue
     waiting: list[tuple[Record, asyncio.Future[None]]] = msgspec.field(default_factory=list)
     flushing: bool = False
     woken: asyncio.Event = msgspec.field(default_factory=asyncio.Event)
-    """Set when the owner has just answered another request."""
+    """Set when the owner has just responded to another request."""
     concurrent: int = 1
-    """Hints to send at the same time: one as a trial, then twice as many each time all are accepted."""
+    """The number of hints to send concurrently. Starts at one and doubles each time all hints are accepted."""
     read_failures: int = 0
-    """How often in a row the disk failed to return the oldest file."""
+    """The number of consecutive I/O errors while reading the oldest queue file."""
     refusals: int = 0
-    """How often in a row a hint failed for a reason that may lie with the owner and not with the hint."""
+    """The number of consecutive rejections of a hint that may be caused by the owner rather than the hint."""
 
 
 class HintedHandoff:
-    """The hints of one node for every owner that missed writes. Use it on the event loop."""
+    """Stores and delivers this node's hints for all owners that missed writes. Must be used on the event loop."""
 
     def __init__(self, node: LocalNode, detector: FailureDetector) -> None:
         self._node = node
@@ -93,12 +93,12 @@ class HintedHandoff:
         self._held.fit_into(node.memory, Share.REQUESTS)
         self.counters = dict.fromkeys(_COUNTED, 0)
         self.is_open = False
-        """Whether this node stores hints: not before ``open``, and never where its configuration disables them."""
+        """True if this node stores hints. False before ``open`` is called, and if hinted handoff is disabled."""
         detector.on_serving(self.wake)
         node.health.register(self._checks)
 
     async def open(self) -> None:
-        """Open the queues of earlier runs. Raises OSError."""
+        """Open the hint queues that exist on disk. Raises OSError."""
         await self._run_in_thread(self._load)
         self._count()
         self._node.statistics.register("handoff", self.counters)
@@ -120,10 +120,10 @@ class HintedHandoff:
         self._lost_hints = {owner: dict.fromkeys(keys, 0) for owner, keys in stored.items()}
 
     async def add_hint(self, owner: int, key: ShardKey, encoded: bytes, *, kind: RecordKind = RecordKind.WRITE) -> None:
-        """Store a write, or a DELETE with its tombstones, as a hint for an owner; durable on return.
+        """Durably store a write or a delete as a hint for an owner.
 
-        Hints that arrive together share one sync. Raises Unavailable where the hint was not stored; the shard is then
-        noted as in need of repair.
+        Concurrent hints share one sync. If the hint cannot be stored, the shard is marked for repair and Unavailable is
+        raised.
         """
         record = Record(kind, key, encoded)
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -147,7 +147,7 @@ class HintedHandoff:
         self._changed.set()
 
     async def _flush(self, target: _Target) -> None:
-        """Append the waiting hints to the queue, in rounds, until none waits."""
+        """Append waiting hints to the queue in batches, until no more are waiting."""
         try:
             while target.waiting:
                 group, target.waiting = target.waiting, []
@@ -167,7 +167,7 @@ class HintedHandoff:
             self._count()
 
     def note_lost_hints(self, owner: int, keys: Collection[ShardKey]) -> None:
-        """Note that an owner misses points of these shards and no hint exists, so that repair brings them."""
+        """Mark shards for repair because an owner is missing writes for which no hints exist."""
         known = self._lost_hints.setdefault(owner, {})
         fresh = [key for key in keys if key not in known]
         self._lost_count += 1
@@ -179,17 +179,20 @@ class HintedHandoff:
         self._count()
 
     def lost_hints(self) -> dict[int, dict[ShardKey, int]]:
-        """The shards with lost hints by owner; each with a number that grows when another hint is lost."""
+        """Return the shards with lost hints by owner, each with a sequence number that increases on every loss."""
         return {owner: dict(keys) for owner, keys in self._lost_hints.items() if keys}
 
     def mark_repaired(self, owner: int, keys: Mapping[ShardKey, int]) -> None:
-        """Forget the lost hints that repair has made up for; ``keys`` are as ``lost_hints`` gave them before."""
+        """Clear the lost-hint marks of repaired shards, unless more hints were lost during the repair.
+
+        ``keys`` is the owner's entry from a call to ``lost_hints`` before the repair.
+        """
         known = self._lost_hints.get(owner, {})
         done = [key for key, number in keys.items() if known.get(key) == number]
         for key in done:
             del known[key]
         if done:
-            # After a crash before this is written, repair runs once more.
+            # If the node crashes before this is saved, the repair is simply repeated.
             self._threads.submit(self._save_lost)
         self._count()
 
@@ -198,30 +201,33 @@ class HintedHandoff:
         try:
             durable_files.write_atomic(self._config.dir / _LOST_FILE, msgspec.json.encode(stored))
         except OSError as error:
-            # After a crash the list is gone; anti-entropy still finds the differences.
+            # A crash would now lose the list, but anti-entropy still finds the differences.
             log.warning("cannot write the list of lost hints", reason=error.strerror)
 
     def queued_bytes(self, owner: int) -> int:
-        """Bytes of the queue files with undelivered hints for an owner."""
+        """Return the size of the queue files that contain undelivered hints for an owner."""
         target = self._targets.get(owner)
         return 0 if target is None else target.queue.size_bytes
 
     def queued(self) -> dict[int, int]:
-        """The same of every data node with undelivered hints here."""
+        """Return the hint queue size in bytes for each data node that has undelivered hints on this node."""
         return {owner: one.queue.size_bytes for owner, one in self._targets.items() if not one.queue.empty}
 
     def wake(self, owner: int) -> None:
-        """Deliver at once: the owner has just answered a request."""
+        """Retry delivery immediately, because the owner has just responded to a request."""
         target = self._targets.get(owner)
         if target is not None:
             target.woken.set()
 
     def may_miss_points(self, owner: int, shard_id: int | None = None) -> bool:
-        """Whether an owner may miss points that this node coordinated, of a shard or of any. Any thread may call it."""
+        """Return True if an owner has queued hints, or lost hints for ``shard_id`` (None for any shard).
+
+        Thread-safe.
+        """
         target = self._targets.get(owner)
         if target is not None and not target.queue.empty:
             return True
-        # Copied in one step: the event loop may add to it meanwhile.
+        # Copy the keys atomically, because the event loop may add entries concurrently.
         lost = tuple(self._lost_hints.get(owner, ()))
         return bool(lost) and any(shard_id in (None, key.shard_id) for key in lost)
 
@@ -242,9 +248,9 @@ class HintedHandoff:
     # --- delivery
 
     async def run(self) -> None:
-        """Deliver hints and drop expired ones; runs until cancelled."""
+        """Deliver hints and discard expired hints, until cancelled."""
         async with asyncio.TaskGroup() as group:
-            # An expired hint must not be delivered: the tombstone that hides its points may be gone.
+            # An expired hint must not be delivered, because a tombstone that masks its points may already be purged.
             for _ in range(_TIME_CHECKS):
                 if self._detector.agreed_time() is not None:
                     break
@@ -261,11 +267,11 @@ class HintedHandoff:
                 await self._changed.wait()
 
     async def _deliver(self, target: _Target) -> None:
-        """Send every hint of a queue; ends when it is empty."""
+        """Deliver a queue's hints, retrying with backoff, until the queue is empty."""
         failures = 0
         while not target.queue.empty:
             try:
-                # A node that has just started may hold old metadata, which must not decide that a hint is obsolete.
+                # Refresh the metadata first, so that stale metadata after a restart cannot make a hint look obsolete.
                 await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
                 delivered = await self._deliver_batch(target)
                 if lookups.data_node(self._node.metadata.state, target.owner) is None and target.queue.empty:
@@ -285,7 +291,7 @@ class HintedHandoff:
         log.info("hint queue drained", owner=target.owner)
 
     async def _deliver_batch(self, target: _Target) -> int:
-        """Deliver the oldest hints; returns their bytes. Raises the error of the first that fails."""
+        """Deliver the oldest hints and return their size in bytes. Raises the first delivery error."""
         records = await self._next(target)
         size = sum(len(record.payload) for _, record in records)
         try:
@@ -297,9 +303,9 @@ class HintedHandoff:
         return size
 
     async def _send_group(self, target: _Target, records: Sequence[tuple[Position, Record]]) -> int:
-        """Deliver the first records at the same time; returns how many are done. Raises as ``_deliver_batch``.
+        """Deliver the leading records concurrently, and return how many were completed. Raises the first error.
 
-        Records behind one that fails are sent again with it, which changes nothing where they were stored already.
+        Records that follow a failed record are resent with it, which is harmless if they were already stored.
         """
         group = records[: target.concurrent]
         hints = await self._run_in_thread(merge_hints, [record for _, record in group], target.concurrent)
@@ -310,7 +316,7 @@ class HintedHandoff:
             if error is not None:
                 target.concurrent = 1
                 if len(hint.places) > 1 and _is_record_error(error):
-                    # Sent one by one, the next round shows which of them is refused.
+                    # Resend the hints individually to find out which one is rejected.
                     return at
                 await self._quarantine_refused(target, record, error)
             target.refusals = 0
@@ -321,7 +327,7 @@ class HintedHandoff:
     async def _deliver_hint(self, target: _Target, hint: MergedHints) -> None:
         place = self._node.shards.get(hint.record.key.shard_id)
         if place is None:
-            # The shard was dropped for good.
+            # The shard was dropped permanently.
             self.counters["dropped"] += len(hint.places)
             return
         if target.owner in lookups.write_targets(place.shard):
@@ -333,7 +339,7 @@ class HintedHandoff:
         self.counters["delivered"] += len(hint.places)
 
     async def _quarantine_refused(self, target: _Target, record: Record, error: BaseException) -> None:
-        """Quarantine a hint that its owner will always refuse, so that those behind it pass; else raise the error."""
+        """Quarantine a permanently rejected hint so that it does not block the queue; otherwise re-raise the error."""
         if not isinstance(error, DSDBError) or not _is_record_error(error):
             raise error
         target.refusals += 1
@@ -350,13 +356,13 @@ class HintedHandoff:
         self.note_lost_hints(target.owner, [record.key])
 
     async def _next(self, target: _Target) -> list[tuple[Position, Record]]:
-        """The oldest records of a queue. Raises OSError; a file that stays unreadable is quarantined in the end."""
+        """Return the oldest records of a queue. Raises OSError, and quarantines a file after repeated I/O errors."""
         try:
             records = await self._run_in_thread(target.queue.next, _SEND_BYTES)
         except OSError as error:
             target.read_failures += error.errno == errno.EIO
             if target.read_failures >= _MOST_REFUSALS:
-                # Its shards are unknown; anti-entropy compares all of them.
+                # The file's shards are unknown, so rely on anti-entropy, which compares all shards.
                 await self._run_in_thread(target.queue.quarantine_oldest_file)
                 target.read_failures = 0
                 self._log_unreadable(target)
@@ -370,9 +376,9 @@ class HintedHandoff:
             log.error("unreadable hints dropped", owner=target.owner, reasons=reasons)
 
     async def _send_elsewhere(self, record: Record, shard: Shard) -> None:
-        """Deliver to one owner of a shard that moved: the points may exist in this queue only.
+        """Deliver a hint to any current owner of a shard that has moved, because the hint may be the only copy.
 
-        Raises the error of the last owner where none takes them.
+        If no owner accepts the hint, the last owner's error is raised.
         """
         for owner in shard.owners:
             try:
@@ -394,7 +400,7 @@ class HintedHandoff:
         await node.peers.call(peer.tcp_addr, "POST", path, body, timeout_s=node.config.cluster.shard_writer_timeout_s)
 
     async def _pause(self, target: _Target, pause_s: float) -> None:
-        """Wait before the next attempt, but no longer than until the owner answers again."""
+        """Wait for the backoff delay, or until the owner is reachable again."""
         target.woken.clear()
         left_s = pause_s
         while left_s > 0:
@@ -408,7 +414,7 @@ class HintedHandoff:
             if target.woken.is_set() or not self._detector.is_down(target.owner):
                 return
 
-    # --- queues, in the one thread that may block
+    # --- queue access, on the dedicated I/O thread
 
     async def _run_in_thread(
         self, function: Callable[_Args, _Result], *args: _Args.args, **kwargs: _Args.kwargs
@@ -427,7 +433,7 @@ class HintedHandoff:
         return self._targets[owner]
 
     def _remove(self, target: _Target) -> None:
-        """Delete the queue of a node that left the cluster: its shards have other owners."""
+        """Delete the hint queue of a removed node, whose shards now have other owners."""
         del self._targets[target.owner]
         self._lost_hints.pop(target.owner, None)
         target.queue.close()
@@ -441,13 +447,13 @@ class HintedHandoff:
             await self._expire_by_right_clock()
 
     async def _expire_by_right_clock(self) -> None:
-        """Drop expired hints, unless this machine's clock, which dates the files, is wrong or cannot be checked."""
+        """Discard expired hints, but only if the local clock, which timestamps the files, agrees with the cluster."""
         agreed = self._detector.agreed_time()
         if agreed is not None and abs(agreed.now_ns - self._node.clock.machine_ns()) <= TOLERANCE_NS:
             await self._expire()
 
     async def _expire(self) -> None:
-        """Drop expired hints; a queue whose disk fails delays no other."""
+        """Discard expired hints. A disk error in one queue does not affect the other queues."""
         for target in list(self._targets.values()):
             queue = target.queue
             try:
@@ -468,7 +474,7 @@ class HintedHandoff:
         self.counters["lostShards"] = sum(len(keys) for keys in list(self._lost_hints.values()))
 
     async def close(self) -> None:
-        """Save how far each queue was delivered, and close it."""
+        """Persist the delivery position of each queue, and close the queues."""
         for target in self._targets.values():
             try:
                 await self._run_in_thread(target.queue.close)
@@ -478,7 +484,7 @@ class HintedHandoff:
 
 
 def _is_record_error(error: BaseException) -> bool:
-    """Whether an error is about the hint itself, not about the link to its owner or the owner's present state."""
+    """Return True if an error concerns the hint itself, rather than the network or the owner's current state."""
     return isinstance(error, DSDBError) and not isinstance(error, Unavailable | OutcomeUnknown | MembershipRefused)
 
 

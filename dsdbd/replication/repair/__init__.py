@@ -1,16 +1,16 @@
-"""Anti-entropy: owners compare digests of their replicas, and each pulls the rows it misses.
+"""Anti-entropy repair: owners compare digests of their replicas, and each owner pulls the rows it is missing.
 
-Every data node does so all the time (``service``): first one number for a shard, then digests by time and series, then
-the rows of the cells that differ. A node only pulls; as every owner does, all replicas become equal. ``schedule``
-decides when to compare which pair. Values younger than two seconds in a shard that takes writes are still on their way,
-and no difference.
+Every data node runs the comparison continuously (``service``). It first compares one total per shard, then digests by
+time and series, and finally pulls the rows of the cells that differ. Nodes only pull, and replicas converge because
+every owner does so. ``schedule`` decides when to compare each pair of replicas. In a shard that is receiving writes,
+values from the last two seconds may still be in flight and are ignored.
 
-A replica is clean when it is known to hold all that a majority of the owners does. After a start, a pause, a lost
-connection, damage or a refused write it is not, until a comparison that leaves nothing out has succeeded. Other owners
-are asked first then; where there is none, a read waits up to two seconds. Three cases have a faster way than the
-regular comparison: ``coordinator_crash`` pulls the last writes of a node that is gone, ``lost_hints`` has an owner
-repaired whose hints were lost, and ``read_repair`` completes a replica before a read with ``consistency=quorum``.
+A replica is clean if it is known to have everything that a majority of the owners has. After a restart, a process
+pause, a lost connection, corruption or a rejected write, it is not clean until a full comparison succeeds. Reads then
+prefer other owners, or wait up to two seconds for a repair if no other owner is available. Three cases have a faster
+path than the regular comparison: ``coordinator_crash`` pulls the last writes of a failed coordinator, ``lost_hints``
+repairs an owner whose hints were lost, and ``read_repair`` repairs a replica before a read with ``consistency=quorum``.
 
-Tombstones are compared like rows. An owner drops one only when every owner has it, no late write can meet it
-(``tombstone_grace``) and no former owner still has files of the shard (``stale_replicas``).
+Tombstones are compared like rows. An owner purges a tombstone only when every owner has it, no late write that it masks
+can still arrive (``tombstone_grace``), and no previous owner still has files of the shard (``stale_replicas``).
 """

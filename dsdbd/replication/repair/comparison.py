@@ -1,7 +1,7 @@
-"""Differences between two replicas: which tombstones and which digest cells one of them misses. Pure.
+"""Determines which tombstones and digest cells a replica is missing compared with another replica.
 
-Two replicas of a shard are compared by digests of their values (``model.digest``) and of their tombstones. Each node
-pulls what it misses; when both have done so, both are equal.
+Two replicas of a shard are compared using digests of their values (``model.digest``) and of their tombstones. Each node
+pulls what it is missing, after which the replicas are equal. This module performs no I/O.
 """
 
 from __future__ import annotations
@@ -25,30 +25,30 @@ _MASK = (1 << 64) - 1
 _MAX_PULLED_CELLS = 100_000
 
 Pair = tuple[int, int]
-"""A shard id and the data node id of another owner."""
+"""A shard ID and the data node ID of another owner of that shard."""
 
 
 # --- tombstones
 
 
 def tombstone_id(tombstone: Tombstone) -> int:
-    """The same number on every node for a tombstone, whatever files it applies to."""
+    """Return a hash that identifies a tombstone on every node, regardless of the files it applies to."""
     raw = encode_tombstones([replace(tombstone, files=frozenset())])
     return int.from_bytes(hashlib.blake2b(raw, digest_size=8).digest(), "little")
 
 
 def tombstone_sum(tombstones: Iterable[Tombstone]) -> int:
-    """One number for a set of tombstones; 0 for none."""
+    """Return an order-independent digest of a set of tombstones, which is 0 for an empty set."""
     return sum(map(tombstone_id, tombstones)) & _MASK
 
 
 def missing_tombstones(
     own: Sequence[Tombstone], theirs: Iterable[Tombstone], horizon: int, *, rows_differ: bool
 ) -> list[Tombstone]:
-    """The tombstones of the other replica that this one has to store.
+    """Return the remote replica's tombstones that the local replica needs to store.
 
-    No late write can meet a tombstone older than ``horizon``. This replica may have dropped such a tombstone after
-    every owner had it, so it is needed again only where rows differ.
+    No late write can be masked by a tombstone older than ``horizon``. The local replica may have purged such a
+    tombstone after every owner had it, so it is needed again only if the rows differ.
     """
     mine = by_measurement(own)
     return [
@@ -62,17 +62,17 @@ def missing_tombstones(
 
 
 def total_of(grids: Mapping[str, Grid]) -> int:
-    """One number for all values of a shard; 0 where there are none."""
+    """Return a single digest of all values in a shard, which is 0 for an empty shard."""
     return sum(grid.total for grid in grids.values() if len(grid.places)) & _MASK
 
 
 def totals_of(grids: Mapping[str, Grid]) -> dict[str, int]:
-    """The digest of each measurement that has values."""
+    """Return the digest of each measurement that has values."""
     return {name: grid.total for name, grid in grids.items() if len(grid.places)}
 
 
 def differing_cells(own: Grid | None, theirs: Grid) -> npt.NDArray[np.uint16]:
-    """The cells in which the other replica has values that are not just those of this one."""
+    """Return the non-empty cells of the remote replica whose digests differ from the local replica."""
     if own is None:
         return theirs.places
     differ: npt.NDArray[np.bool_] = theirs.sums != own.cells[theirs.places]
@@ -80,9 +80,10 @@ def differing_cells(own: Grid | None, theirs: Grid) -> npt.NDArray[np.uint16]:
 
 
 class PulledCells:
-    """Cells that still differ after they were pulled, because this replica holds more: they need not be pulled again.
+    """Remembers cells that still differ after a pull, because the local replica has additional values.
 
-    This holds until the cell changes in either replica. The memory is bounded; a cell it forgot is pulled once more.
+    Such a cell is not pulled again until it changes in either replica. The cache is bounded, and an evicted cell is
+    pulled once more.
     """
 
     def __init__(self) -> None:
@@ -90,7 +91,7 @@ class PulledCells:
         self._count = 0
 
     def cells_to_pull(self, pair: Pair, measurement: str, own: Grid | None, theirs: Grid) -> npt.NDArray[np.uint16]:
-        """The differing cells without those already pulled."""
+        """Return the cells that differ, excluding unchanged cells that have already been pulled."""
         places = differing_cells(own, theirs)
         known = self._known.get((*pair, measurement))
         if not known or own is None:
@@ -100,7 +101,7 @@ class PulledCells:
         return places[np.array(keep, dtype=np.bool_)]
 
     def note_pulled(self, pair: Pair, measurement: str, own: Grid | None, theirs: Grid) -> None:
-        """Record that all cells of ``theirs`` were pulled; ``own`` is the digest of this replica afterwards."""
+        """Record that all cells of ``theirs`` were pulled. ``own`` is the local digest grid after the pull."""
         self.forget(pair, measurement)
         if own is None:
             return
@@ -114,10 +115,10 @@ class PulledCells:
             self._count += len(known)
 
     def forget(self, pair: Pair, measurement: str) -> None:
-        """Forget the cells of a measurement."""
+        """Discard the remembered cells of a measurement."""
         self._count -= len(self._known.pop((*pair, measurement), ()))
 
 
 def peers_for_majority(owners: Sequence[int]) -> int:
-    """How many other owners make a majority together with one owner."""
+    """Return how many other owners one owner needs in order to form a majority."""
     return len(owners) // 2

@@ -1,12 +1,13 @@
-"""Repair after a coordinator crashed: pull the writes that only some owners received and no hint exists for.
+"""Repairs writes that reached only some owners, and have no hints, because their coordinator crashed.
 
-A coordinator answers its client when enough owners have confirmed a write, and stores hints for the others once it
-knows that they may miss it. A crash in between leaves replicas that differ, though no owner has failed. So when a node
-stops answering, or answers as another process, every owner asks the others which shards were written recently, and
-pulls the rows that this node coordinated at that time: few rows, which nobody changes any more. Reads of such a shard
-wait for it, because no owner knows which replica is short. A node that is merely cut off is treated alike, once.
+A coordinator responds to its client when enough owners have acknowledged a write, and stores hints for the remaining
+owners once it knows that they may have missed it. A crash between those steps leaves the replicas inconsistent, even
+though no owner has failed. When a node becomes unreachable or restarts, every owner therefore asks its peers which
+shards were written recently, and pulls the rows that the failed node coordinated in that period. These rows are few and
+no longer change. Reads of the affected shards wait for the pull, because no owner knows which replica is incomplete. A
+node that is only partitioned triggers the same repair, once.
 
-After a crash of its own a node compares all of its replicas when it starts.
+A node that has itself crashed compares all of its replicas at startup.
 """
 
 from __future__ import annotations
@@ -37,18 +38,18 @@ if TYPE_CHECKING:
 log = structlog.get_logger("repair")
 _TICK_S = 1.0
 _MARGIN_S = 3.0
-"""Allowance for checks once a second, for clocks that follow each other by probes, and for pauses of this process."""
+"""A safety margin for the one-second check interval, clock propagation between nodes, and process pauses."""
 _REMEMBERED_S = 120.0
-"""How long recent writes are remembered; after a longer silence everything is compared."""
+"""How long recent writes are remembered. If a node was unreachable for longer, all replicas are compared."""
 _MOST_SHARDS = 1024
-"""Shards repaired in this way, the last written first; the others are compared like any suspect replica."""
+"""The maximum number of shards repaired by this fast path, newest writes first. The rest are marked suspect."""
 _AT_ONCE = 4
 _ASK_TIMEOUT_S = 2.0
 _METADATA_TIMEOUT_S = 2.0
 
 
 class RecentWrites:
-    """When each shard of a node was last written, and the newest version at each time. Pure; times are monotonic."""
+    """Tracks when each local shard was last written, and the newest version over time. Times are monotonic."""
 
     def __init__(self) -> None:
         self._written_s: dict[int, float] = {}
@@ -59,22 +60,22 @@ class RecentWrites:
         self._written_s[shard_id] = now_s
 
     def record_version(self, newest_version: int, now_s: float) -> None:
-        """Record the newest version given or seen, and forget old entries; call it every second."""
+        """Record the newest version assigned or observed, and discard old entries. Call once per second."""
         self._versions.append((now_s, newest_version))
         while self._versions[0][0] < now_s - 2 * _REMEMBERED_S:
             self._versions.popleft()
         self._written_s = {shard: at_s for shard, at_s in self._written_s.items() if at_s >= now_s - _REMEMBERED_S}
 
     def shards(self, since_s: float) -> list[int]:
-        """The shards written since then, the last written first."""
+        """Return the shards written since ``since_s``, most recently written first."""
         found = [(at_s, shard) for shard, at_s in self._written_s.items() if at_s >= since_s]
         return [shard for _, shard in sorted(found, reverse=True)]
 
     def version(self, since_s: float) -> int:
-        """A version below all that were given since then by nodes that hear of this one's.
+        """Return a lower bound for the versions assigned since ``since_s`` by nodes in contact with this node.
 
-        This does not depend on wall clocks: each node gives greater versions than it has seen. Before the first
-        recorded version, versions are assumed to have grown with time.
+        The bound does not depend on wall clocks, because each node assigns versions higher than any it has seen. For
+        times before the first recorded version, versions are assumed to increase with time.
         """
         first_s, first = self._versions[0] if self._versions else (since_s, 0)
         before = first - int((first_s - since_s) * 1e9)
@@ -82,7 +83,7 @@ class RecentWrites:
 
 
 def nodes_by_shard(found: Mapping[int, Sequence[int]]) -> dict[int, list[int]]:
-    """The nodes to pull each shard from, the last written shards first; ``found``: shards by node. Pure."""
+    """Invert ``found``, which lists shards by node, into the nodes to pull each shard from, newest writes first."""
     ranked: dict[int, list[int]] = {}
     for rank in range(max(map(len, found.values()), default=0)):
         for node_id, shards in found.items():
@@ -92,9 +93,10 @@ def nodes_by_shard(found: Mapping[int, Sequence[int]]) -> dict[int, list[int]]:
 
 
 class _Check(msgspec.Struct):
-    """The check for one lost node: writes that it coordinated after ``since_s`` may be missing.
+    """The repair state for one failed coordinator, whose writes since ``since_s`` may be missing.
 
-    Until ``asked`` is set any shard may miss some, then those of ``open``; no read waits longer than ``until_s``.
+    Until ``asked`` is set, any shard may be affected; afterwards, only the shards in ``open`` are. Reads do not wait
+    beyond ``until_s``.
     """
 
     number: int
@@ -105,7 +107,7 @@ class _Check(msgspec.Struct):
     open: dict[int, asyncio.Event] = msgspec.field(default_factory=dict)
 
     def waits_for(self, shard_id: int) -> asyncio.Event | None:
-        """The event that a read of a shard waits for; None where it need not wait. Any thread may call it."""
+        """Return the event that a read of the shard must wait for, or None if it need not wait. Thread-safe."""
         return self.open.get(shard_id) if self.asked.is_set() else self.asked
 
     def end(self) -> None:
@@ -116,17 +118,17 @@ class _Check(msgspec.Struct):
 
 
 class Pull(Protocol):
-    """Pulls a part of a shard from another node into this node's replica."""
+    """A callable that pulls part of a shard from another node into the local replica."""
 
     def __call__(self, place: ShardPlace, from_node: int, part: Range) -> Awaitable[object]:
-        """Raises DSDBError."""
+        """Pull ``part`` of the shard from ``from_node``. Raises DSDBError."""
 
 
 class Suspect(Protocol):
-    """Has replicas compared soon, with everything they hold."""
+    """A callable that schedules an early, full comparison of replicas."""
 
     def __call__(self, *, node: int | None = None, shards: Collection[int] | None = None) -> None:
-        """With one node or all, these shards or all."""
+        """Schedule a comparison of ``shards`` with ``node``. None means all shards or all nodes."""
 
 
 class CrashedCoordinators:
@@ -149,11 +151,11 @@ class CrashedCoordinators:
     # --- for reads and writes
 
     def note_write(self, shard_id: int) -> None:
-        """Record that a client's write is stored in a shard."""
+        """Record that a client write is being stored in a shard."""
         self._recent_writes.note_write(shard_id, self._now_s())
 
     def may_miss_writes(self, shard_id: int) -> bool:
-        """Whether this node's replica may still miss writes of a crashed coordinator. Any thread may call it."""
+        """Return True if the local replica may still be missing writes from a crashed coordinator. Thread-safe."""
         return bool(self._checks) and any(one.waits_for(shard_id) is not None for one in tuple(self._checks))
 
     async def wait_for(self, places: Iterable[ShardPlace]) -> None:
@@ -174,14 +176,14 @@ class CrashedCoordinators:
     # --- for other nodes
 
     async def answer_recent_writes(self, body: bytes) -> bytes:
-        """Answer a RecentWritesRequest."""
+        """Handle a RecentWritesRequest."""
         request = decode_request(body, RecentWritesRequest)
         places = self._node.shards.all()
         touched = self._recent_writes.shards(self._now_s() - request.ago_s)
         shared = [one for one in touched if one in places and request.data_id in places[one].shard.owners]
         return encode(RecentWritesAnswer(self._node.metadata.state.index, shared))
 
-    # --- work
+    # --- background repair
 
     def _on_lost(self, number: int, silent_s: float) -> None:
         if any(one.number == number and not one.begun for one in self._checks):
@@ -192,7 +194,7 @@ class CrashedCoordinators:
         self._changed.set()
 
     async def run(self) -> None:
-        """Check the replicas when a node is lost; runs until cancelled."""
+        """Repair recent writes whenever a node fails, until cancelled."""
         while True:
             self._recent_writes.record_version(self._clock.last, self._now_s())
             while self._checks:
@@ -250,13 +252,16 @@ class CrashedCoordinators:
             check.open.pop(shard_id).set()
 
     def _co_owners(self) -> set[int]:
-        """Other reachable nodes that own a shard together with this one."""
+        """Return the reachable peers that share at least one shard with this node."""
         own = self._node.data_id
         shared = [place.shard.owners for place in self._node.shards.all().values() if own in place.shard.owners]
         return {owner for owners in shared for owner in owners} - self._detector.down() - {own}
 
     async def _recently_written_shards(self, nodes: Iterable[int], ago_s: float) -> dict[int, Sequence[int]]:
-        """The shards of this node that each node was writing; a node that does not answer is compared as a whole."""
+        """Return the shared shards that each peer wrote recently.
+
+        If a peer is unreachable, a full comparison with that peer is scheduled instead.
+        """
         asked = sorted(nodes)
         results = await asyncio.gather(*(self._ask(node_id, ago_s) for node_id in asked), return_exceptions=True)
         found: dict[int, Sequence[int]] = {}
@@ -269,7 +274,7 @@ class CrashedCoordinators:
             else:
                 found[node_id] = result.shards
         index = max((result.index for result in results if isinstance(result, RecentWritesAnswer)), default=0)
-        # A shard may be so new that this node's metadata do not have it.
+        # A shard may be too new to appear in this node's metadata.
         await self._node.metadata.wait_index(index, _METADATA_TIMEOUT_S)
         return found
 
@@ -278,7 +283,7 @@ class CrashedCoordinators:
         assert peer is not None, "its number is from the metadata"
         body = encode(RecentWritesRequest(self._node.data_id or 0, ago_s))
         async with asyncio.timeout(_ASK_TIMEOUT_S):
-            # Reads wait for the answer, so it must not queue behind copies.
+            # Reads wait for this response, so the request must not queue behind shard transfers.
             raw = await self._node.peers.call(
                 peer.tcp_addr, "POST", RECENT_WRITES_PATH, body, timeout_s=_ASK_TIMEOUT_S, lane=Lane.CONTROL
             )

@@ -1,4 +1,4 @@
-"""The answering side of repair: digests of this node's replicas, and the rows of cells in which replicas differ."""
+"""The server side of repair: serves digests of local replicas, and the rows of cells that differ."""
 
 from __future__ import annotations
 
@@ -57,13 +57,13 @@ log = structlog.get_logger("repair")
 _Args = ParamSpec("_Args")
 _Result = TypeVar("_Result")
 _GRIDS_AT_ONCE = 64
-"""Measurements in one answer; a grid has eight kilobytes at most."""
+"""The maximum number of measurements per response. Each measurement's grid is at most 8 kB."""
 _ALIVE_S = 1.0
 _METADATA_TIMEOUT_S = 5.0
 
 
 class ReplicaContent(NamedTuple):
-    """The digests and tombstones of a part of a replica; ``took_s``: processor time of making them."""
+    """The digests and tombstones for part of a replica. ``took_s`` is the CPU time spent computing them."""
 
     grids: Mapping[str, Grid]
     tombstones: tuple[Tombstone, ...]
@@ -71,7 +71,7 @@ class ReplicaContent(NamedTuple):
 
 
 class ReplicaTotals(NamedTuple):
-    """A replica reduced to two numbers, as in ``Summary``, and the ids of its tombstones; ``took_s`` as above."""
+    """A replica's value and tombstone digests, as in ``Summary``, with its tombstone IDs and the CPU time spent."""
 
     total: int
     tombstones: int
@@ -80,9 +80,9 @@ class ReplicaTotals(NamedTuple):
 
 
 class _CachedTotals(NamedTuple):
-    """Totals of the versions below a bound (0: of all).
+    """Cached totals for the versions lower than ``below`` (0 for all versions).
 
-    They stay valid while the shard has the same count of changes of such versions, and of tombstones.
+    The entry is valid while the shard's change count for those versions and its tombstone count are unchanged.
     """
 
     shard: Shard
@@ -93,9 +93,10 @@ class _CachedTotals(NamedTuple):
 
 
 class DigestServer:
-    """Makes digests of the replicas of one node, for this node and for others; use it on the event loop.
+    """Computes digests of local replicas, for this node and its peers. Must be used on the event loop.
 
-    One thread makes the digests for background comparisons, two those that a client or another node waits for.
+    One thread computes digests for background comparisons, and two threads compute digests that a client or peer is
+    waiting for.
     """
 
     def __init__(
@@ -110,7 +111,7 @@ class DigestServer:
         self._is_closed = False
         self._cached: dict[int, _CachedTotals] = {}
         self._adding_up: defaultdict[int, asyncio.Lock] = defaultdict(asyncio.Lock)
-        """By shard: comparisons with several nodes at a time want the same totals."""
+        """Per-shard locks, so that concurrent comparisons with several nodes compute the totals only once."""
 
     def run(self, function: Callable[_Args, _Result], *args: _Args.args, **kwargs: _Args.kwargs) -> Future[_Result]:
         """Run a function in a foreground thread. Raises ShardUnavailable after ``close``."""
@@ -122,13 +123,13 @@ class DigestServer:
         return asyncio.get_running_loop().run_in_executor(threads, work)
 
     def close(self) -> None:
-        """Start no more work; functions that run already end by themselves."""
+        """Stop accepting work and cancel queued work. Functions that are already running are allowed to finish."""
         self._is_closed = True
         self._background.shutdown(wait=False, cancel_futures=True)
         self._foreground.shutdown(wait=False, cancel_futures=True)
 
     def replica(self, place: ShardPlace) -> Replica | None:
-        """The replica of this node; None where it holds nothing of the shard. Raises ShardUnavailable."""
+        """Return the local replica of a shard, or None if this node has no data for it. Raises ShardUnavailable."""
         store = self._storage.opened
         if store is None:
             raise ShardUnavailable(self._storage.refusal)
@@ -137,7 +138,7 @@ class DigestServer:
         return store.make_replica(key_of(place), place.group.start_ns, place.group.end_ns)
 
     async def content(self, place: ShardPlace, part: Range, *, background: bool = False) -> ReplicaContent:
-        """The digests and tombstones of a part of this node's replica. Raises ShardUnavailable."""
+        """Return the digests and tombstones for part of the local replica. Raises ShardUnavailable."""
         replica = self.replica(place)
         if replica is None:
             return ReplicaContent({}, ())
@@ -148,9 +149,9 @@ class DigestServer:
             raise ShardUnavailable(f"shard {place.shard.id} of this node cannot be read: {error}") from error
 
     async def totals(self, place: ShardPlace, below: int) -> ReplicaTotals:
-        """The totals of this node's replica, without work where it has not changed. Raises ShardUnavailable.
+        """Return the local replica's totals, from the cache if the replica is unchanged. Raises ShardUnavailable.
 
-        ``took_s`` of those that are known already is 0, unless they only hold for this bound.
+        A cached result has a ``took_s`` of 0, unless it is specific to the version bound ``below``.
         """
         shard_id = place.shard.id
         async with self._adding_up[shard_id]:
@@ -173,14 +174,14 @@ class DigestServer:
             return found
 
     def forget_except(self, shards: Collection[int]) -> None:
-        """Forget the totals of all but these shards."""
+        """Discard the cached totals of all shards that are not in ``shards``."""
         self._cached = {shard_id: cached for shard_id, cached in self._cached.items() if shard_id in shards}
         for shard_id in self._adding_up.keys() - shards:
             if not self._adding_up[shard_id].locked():
                 del self._adding_up[shard_id]
 
     async def summaries(self, body: bytes) -> bytes:
-        """Answer a SummariesRequest; shards that are unknown or unreadable here are left out."""
+        """Handle a SummariesRequest. Shards that are unknown or unreadable on this node are omitted."""
         request = decode_digest_request(body, SummariesRequest)
         await reach_index(self._node, request.metadata_index, _METADATA_TIMEOUT_S)
         found = []
@@ -197,7 +198,7 @@ class DigestServer:
         return encode(SummariesAnswer(found, self._handoff.queued_bytes(request.data_id)))
 
     async def digests(self, body: bytes) -> bytes:
-        """Answer a DigestsRequest. Raises ShardUnavailable."""
+        """Handle a DigestsRequest. Raises ShardUnavailable."""
         request = decode_digest_request(body, DigestsRequest)
         place = await self._place(request.shard_id, request.metadata_index)
         content = await self.content(place, request.part)
@@ -208,7 +209,8 @@ class DigestServer:
         )
         grids = [_wire(name, content.grids[name]) for name in names[:_GRIDS_AT_ONCE]]
         if not names and not request.after:
-            # Values that only the asking node has need no pull; but it may have them for want of a tombstone from here.
+            # Values that only the requester has need no pull, but they may mean that it is missing one of our
+            # tombstones.
             only_there = [name for name in request.totals if not _has_values(content, name)]
             grids = [WireGrid(min(only_there), b"", b"")] if only_there else []
         same = tombstone_sum(content.tombstones) == request.tombstones
@@ -216,7 +218,7 @@ class DigestServer:
         return encode(DigestsAnswer(grids, tombstones, more=len(names) > len(grids)))
 
     async def export(self, body: bytes) -> AsyncGenerator[bytes, None]:
-        """The frames that answer an ExportRequest. Raises ShardUnavailable before the first."""
+        """Yield the response frames for an ExportRequest. Raises ShardUnavailable only before the first frame."""
         request = decode_digest_request(body, ExportRequest)
         place = await self._place(request.shard_id, request.metadata_index)
         replica = self.replica(place)
@@ -249,7 +251,7 @@ class DigestServer:
             yield _frame(FRAME_ERROR, msgspec.json.encode(ErrorBody(str(error), code)))
             return
         finally:
-            # The files are released when the reader stops, but not before the thread is done with them.
+            # Release the files when the reader stops, but only after the worker thread has finished with them.
             if making is not None:
                 await asyncio.wait({making})
             if not self._is_closed:
@@ -261,7 +263,7 @@ class DigestServer:
         place = self._node.shards.get(shard_id)
         if place is None:
             raise ShardUnavailable(f"shard {shard_id} is not in the metadata of this node: it was dropped, or is new")
-        # The asking node may count this one towards a majority.
+        # The requester may count this replica towards a majority.
         await self._takeovers.wait_for([place], _METADATA_TIMEOUT_S)
         return place
 

@@ -1,6 +1,6 @@
-"""Repair after lost hints: an owner whose hints were lost pulls from all other owners until it misses nothing.
+"""Repairs an owner whose hints were lost, by making it pull from all other owners until it has caught up.
 
-Handoff keeps the list of lost hints on disk, so that repair goes on after a crash.
+Hinted handoff stores the list of lost hints on disk, so the repair resumes after a crash.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ log = structlog.get_logger("repair")
 _POLL_S = 1.0
 _FIRST_PAUSE_S = 2.0
 _LONGEST_PAUSE_S = 4.0
-"""It bounds how long an owner is known to miss points after a link that merely lost packets has recovered."""
+"""The maximum retry delay, which bounds how long an owner remains stale after a lossy network link recovers."""
 _SHARDS_AT_ONCE = 128
 _BARRIER_TIMEOUT_S = 5.0
 
 
 class RetryTimes:
-    """When to repair each owner again: every failure doubles the pause, up to a bound. Pure."""
+    """Schedules repair retries for each owner, with capped exponential backoff."""
 
     def __init__(self, longest_pause_s: float) -> None:
         self._backoff = Backoff(_FIRST_PAUSE_S, longest_pause_s)
@@ -40,7 +40,7 @@ class RetryTimes:
         self._again_s: dict[int, float] = {}
 
     def is_due(self, owner: int, now_s: float) -> bool:
-        """Whether an owner may be tried now."""
+        """Return True if the owner's backoff delay has elapsed."""
         return now_s >= self._again_s.get(owner, float("-inf"))
 
     def failed(self, owner: int, now_s: float) -> None:
@@ -54,13 +54,13 @@ class RetryTimes:
         self._again_s.pop(owner, None)
 
     def reset(self) -> None:
-        """Forget all failures: there is reason to believe that the next attempt succeeds."""
+        """Reset the backoff for all owners, because the next attempt is likely to succeed."""
         self._failures.clear()
         self._again_s.clear()
 
 
 class LostHints:
-    """Repairs the owners for which this node's handoff lost hints; use it on the event loop."""
+    """Repairs the owners for which this node has lost hints. Must be used on the event loop."""
 
     def __init__(
         self, node: LocalNode, detector: FailureDetector, handoff: HintedHandoff, read_repair: ReadRepair
@@ -70,7 +70,7 @@ class LostHints:
         self._handoff = handoff
         self._read_repair = read_repair
         self._attempts = RetryTimes(min(_LONGEST_PAUSE_S, node.config.anti_entropy.check_interval_s))
-        # Repair takes all owners, and any of them may have been the unreachable one.
+        # The repair needs all owners, so retry when any node becomes reachable again.
         detector.on_serving(lambda _: self._attempts.reset())
 
     async def run(self) -> None:
@@ -84,7 +84,7 @@ class LostHints:
                     self._handoff.mark_repaired(owner, keys)
 
     async def _try(self, owner: int, shards: set[int]) -> bool:
-        """Repair an owner; whether it now holds all of these shards."""
+        """Try to repair the given shards on an owner, and return True on success."""
         try:
             await self._repair_owner(owner, shards)
         except Exception as error:
@@ -98,7 +98,7 @@ class LostHints:
         return True
 
     async def _repair_owner(self, owner: int, shards: set[int]) -> None:
-        """Have an owner pull from all others; shards that it no longer owns need nothing."""
+        """Make an owner pull the given shards from all other owners, skipping shards that it no longer owns."""
         await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
         if lookups.data_node(self._node.metadata.state, owner) is None:
             return

@@ -1,6 +1,6 @@
-"""Messages between nodes for comparing and repairing replicas: MessagePack arrays, signed like every request.
+"""Node-to-node messages for comparing and repairing replicas, encoded as MessagePack arrays.
 
-Fields may be added at the end, with a default.
+The requests are signed like all internal requests. New fields must be added at the end and have a default.
 """
 
 from __future__ import annotations
@@ -28,9 +28,10 @@ _DigestRequest = TypeVar("_DigestRequest", "SummariesRequest", "DigestsRequest",
 
 
 class SummariesRequest(msgspec.Struct, frozen=True, array_like=True):
-    """Asks for the totals of shards; each with the version below which values count, 0 for all.
+    """A request for the totals of shards.
 
-    ``metadata_index``: of the metadata in which the asking node, ``data_id``, found the shards.
+    ``shards`` pairs each shard ID with an exclusive upper bound on versions (0 for no bound). ``data_id`` is the
+    requesting node, and ``metadata_index`` is the index of the metadata in which it looked up the shards.
     """
 
     metadata_index: int
@@ -40,7 +41,7 @@ class SummariesRequest(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Summary(msgspec.Struct, frozen=True, array_like=True):
-    """A replica in two numbers: ``total`` of its values, ``tombstones`` of its tombstones; 0 where there are none."""
+    """A replica's digests: ``total`` covers its values and ``tombstones`` its tombstones. Each is 0 if empty."""
 
     shard_id: int
     total: int = 0
@@ -48,17 +49,18 @@ class Summary(msgspec.Struct, frozen=True, array_like=True):
 
 
 class SummariesAnswer(msgspec.Struct, frozen=True, array_like=True):
-    """The summaries of the shards; ``kept_bytes``: of hints that this node is about to deliver to the asking one."""
+    """The response to a SummariesRequest. ``kept_bytes`` is the size of the hints queued for the requester."""
 
     summaries: list[Summary]
     kept_bytes: int = 0
 
 
 class Range(msgspec.Struct, frozen=True, kw_only=True):
-    """The part of a shard to compare: measurements (None: all), inclusive times, versions ``below`` (0: all).
+    """The part of a shard to compare.
 
-    ``since``: where it is not 0, versions from it on, and ``below`` is 0; with ``coordinator`` only those given by the
-    node with that number (0: any).
+    ``measurements`` is None for all measurements, and the time range is inclusive. ``below`` is an exclusive upper
+    bound on versions (0 for no bound). If ``since`` is nonzero, it is an inclusive lower bound on versions and
+    ``below`` must be 0; a nonzero ``coordinator`` then selects only the versions assigned by the node with that ID.
     """
 
     measurements: Collection[str] | None = None
@@ -70,16 +72,16 @@ class Range(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_all(self) -> bool:
-        """Whether the part is the whole shard, except for the newest versions."""
+        """True if the range covers the whole shard, apart from any upper bound on versions."""
         return self.measurements is None and self.min_ns == MIN_NS and self.max_ns == MAX_NS and not self.since
 
 
 class DigestsRequest(msgspec.Struct, frozen=True, array_like=True):
-    """Asks where replicas differ; ``totals``: digests of the asking node by measurement.
+    """A request for the digest grids of the measurements in which two replicas differ.
 
-    ``measurements``: None for all. ``after``: only measurements behind this name, the last one of an earlier answer.
-    ``tombstones``: the number of the asking node's tombstones. ``since``: where it is not 0, only values from this
-    version on count, and ``below`` means nothing; ``coordinator`` as in ``Range``.
+    ``totals`` holds the requester's digest for each measurement, and ``tombstones`` is the digest of its tombstones.
+    ``after`` is the last measurement name in the previous response, for pagination. The remaining fields select the
+    part of the shard to compare, as in ``Range``.
     """
 
     metadata_index: int
@@ -109,7 +111,7 @@ class DigestsRequest(msgspec.Struct, frozen=True, array_like=True):
 
 
 class WireGrid(msgspec.Struct, frozen=True, array_like=True):
-    """A ``Grid`` in a message: ``places`` are u16, ``sums`` u64, little endian."""
+    """The wire format of a ``Grid``: ``places`` holds little-endian u16 values, and ``sums`` little-endian u64."""
 
     measurement: str
     places: bytes
@@ -117,11 +119,11 @@ class WireGrid(msgspec.Struct, frozen=True, array_like=True):
 
 
 class DigestsAnswer(msgspec.Struct, frozen=True, array_like=True):
-    """Grids of measurements whose totals differ, by name; ``more``: further ones come behind the last name.
+    """The grids of the measurements whose totals differ, sorted by name.
 
-    Where only the asking node has measurements, an empty grid for one of them says that the replicas differ.
-
-    ``tombstones``: all of them, encoded as in a shard's file; empty where both replicas have the same.
+    ``more`` is True if further measurements follow the last name. If the only differences are measurements that exist
+    solely on the requester, an empty grid for one of them signals that the replicas differ. ``tombstones`` holds all
+    tombstones, encoded as in a shard's tombstone file, or is empty if both replicas have the same tombstones.
     """
 
     grids: list[WireGrid]
@@ -130,10 +132,11 @@ class DigestsAnswer(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ExportRequest(msgspec.Struct, frozen=True, array_like=True):
-    """Asks for the rows of these cells (u16, little endian) of a measurement.
+    """A request for the rows in the given cells (little-endian u16 indexes) of a measurement.
 
-    The answer is a stream of frames: ``FRAME_ROWS``, four bytes of length (little endian) and an encoded batch;
-    ``FRAME_ALIVE`` while the next is made; ``FRAME_END`` last, or ``FRAME_ERROR``, length and an error body.
+    The response is a stream of frames. ``FRAME_ROWS`` is followed by a four-byte little-endian length and an encoded
+    batch. ``FRAME_ALIVE`` is a keepalive sent while the next batch is prepared. The stream ends with ``FRAME_END``, or
+    with ``FRAME_ERROR`` followed by a length and an error body.
     """
 
     metadata_index: int
@@ -152,9 +155,9 @@ FRAME_ALIVE, FRAME_ROWS, FRAME_END, FRAME_ERROR = 0, 1, 2, 3
 
 
 class CompleteRequest(msgspec.Struct, frozen=True, array_like=True):
-    """Asks a node to pull all that its replicas of these shards miss, and to answer when that is done.
+    """A request that a node repair its replicas of the given shards and respond when it has finished.
 
-    ``everyone``: pull from all other owners, not only from enough for a majority.
+    If ``everyone`` is true, the node pulls from all other owners instead of only a majority.
     """
 
     metadata_index: int
@@ -173,14 +176,14 @@ class RecentWritesRequest(msgspec.Struct, frozen=True, array_like=True):
 
 
 class RecentWritesAnswer(msgspec.Struct, frozen=True, array_like=True):
-    """These shards, the last written first; ``index``: of the metadata that names them."""
+    """The recently written shard IDs, newest first. ``index`` is the responder's metadata index."""
 
     index: int
     shards: list[int]
 
 
 def decode_digest_request(body: bytes, kind: type[_DigestRequest]) -> _DigestRequest:
-    """Decode a request that depends on the digest format. Raises RequestError, also where the formats differ."""
+    """Decode a request that depends on the digest format. Raises RequestError if it is invalid or mismatched."""
     request = decode_request(body, kind)
     if request.format != DIGEST_FORMAT:
         raise RequestError(

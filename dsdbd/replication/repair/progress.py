@@ -1,4 +1,4 @@
-"""Progress of repair for SHOW REPAIRS: pulls that run, and those that ended recently."""
+"""Tracks running and recently finished repair pulls, for SHOW REPAIRS."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ _MOST_ENDED = 100
 
 RUNNING, DONE, FAILED = "running", "done", "failed"
 Row = tuple[int, str, str, str, int | None, int | None, str, int, int, int, str]
-"""Shard, database, policy, kind, from, to, state, rows, bytes, begin in nanoseconds of Unix time, error."""
+"""A row of shard, database, retention policy, kind, from, to, state, rows, bytes, start time (Unix ns) and error."""
 
 
 class RepairProgress(msgspec.Struct):
-    """One pull from another owner; ``rows``, ``bytes`` and ``tombstones`` count those that arrived."""
+    """The progress of one pull from another owner. ``rows``, ``bytes`` and ``tombstones`` count received data."""
 
     shard_id: int
     database: str
@@ -34,16 +34,16 @@ class RepairProgress(msgspec.Struct):
 
     @classmethod
     def begin(cls, place: ShardPlace, from_node: int, to_node: int, now_ns: int) -> RepairProgress:
-        """A pull that begins now."""
+        """Create the progress record for a pull that starts at ``now_ns``."""
         return cls(place.shard.id, place.database.name, place.policy.name, from_node, to_node, now_ns)
 
     @property
     def brought_anything(self) -> bool:
-        """Whether the other node had something that this one missed, or was asked for rows."""
+        """True if any data or tombstones were received from the other node."""
         return bool(self.rows or self.bytes or self.tombstones)
 
     def row(self) -> Row:
-        """The row of SHOW REPAIRS."""
+        """Return the SHOW REPAIRS row for this pull."""
         return (
             self.shard_id,
             self.database,
@@ -60,24 +60,24 @@ class RepairProgress(msgspec.Struct):
 
 
 class RecentRepairs:
-    """The pulls that run, and the last ones that ended and changed something."""
+    """The running pulls, and the most recent finished pulls that received data or failed."""
 
     def __init__(self) -> None:
         self._running: list[RepairProgress] = []
         self._ended: deque[RepairProgress] = deque(maxlen=_MOST_ENDED)
 
     def begin(self, one: RepairProgress) -> None:
-        """Add a pull that starts."""
+        """Register a pull that is starting."""
         self._running.append(one)
 
     def end(self, one: RepairProgress, error: str = "") -> None:
-        """Move a pull to the ended ones; one that found nothing to do is forgotten."""
+        """Mark a pull as finished. A successful pull that received nothing is discarded."""
         self._running.remove(one)
         one.state, one.error = (FAILED, error) if error else (DONE, "")
         if one.brought_anything or error:
             self._ended.append(one)
 
     def rows(self) -> list[Row]:
-        """The rows of all pulls that found something, the earliest first."""
+        """Return the SHOW REPAIRS rows for pulls that received data or failed, oldest first."""
         running = [one for one in self._running if one.brought_anything]
         return [one.row() for one in sorted([*self._ended, *running], key=lambda one: one.started_ns)]

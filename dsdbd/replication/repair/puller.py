@@ -1,7 +1,7 @@
-"""The asking side of repair: pull the tombstones and rows that another node's replica has and this node's misses.
+"""The client side of repair: pulls the tombstones and rows that the local replica is missing from another node.
 
-Tombstones come first, because they decide which rows count; then the rows of the cells that differ. Rows that arrived
-before a failure stay, so that the next comparison finds less.
+Tombstones are pulled first, because they determine which rows are live, followed by the rows of the cells that differ.
+Rows received before a failure are retained, so the next attempt has less to pull.
 """
 
 from __future__ import annotations
@@ -53,22 +53,22 @@ if TYPE_CHECKING:
     from dsdbd.storage.shard.replica import Replica
 
 _TIMEOUT_S = 10.0
-"""Longest silence of the other node; it sends signs of life while it computes."""
+"""The idle timeout for a peer, which sends keepalives while it computes a response."""
 _MEASUREMENTS_AT_ONCE = 8
-"""Agents write hundreds, of which each has few rows: a pull then mostly waits for the network and the disk."""
+"""The number of measurements to pull concurrently. Agents write hundreds of small ones, so latency dominates."""
 _PIECE_BYTES = 1 << 20
 _MAX_FRAME_BYTES = 64 << 20
 _ROUNDS = 4
-"""Comparisons in one pull: tombstones that arrive change which rows differ."""
+"""The maximum number of comparisons per pull. Newly received tombstones change which rows differ."""
 _FULL_TURNS = 20
 _FULL_PAUSE_S = 0.5
 
 
 class Pulled(NamedTuple):
-    """The result of a pull; ``equal``: nothing differed in the end.
+    """The result of a pull.
 
-    ``shared_tombstones``: ids of this replica's tombstones that the other one has. ``took_s``: processor time of this
-    node's own digests.
+    ``equal`` is True if the final comparison found no differences. ``shared_tombstones`` holds the IDs of the local
+    tombstones that the remote replica also has. ``took_s`` is the CPU time spent computing local digests.
     """
 
     equal: bool
@@ -77,7 +77,7 @@ class Pulled(NamedTuple):
 
 
 class Puller:
-    """Pulls rows for one node, as fast as it can or at a limited rate; use it on the event loop."""
+    """Pulls rows into local replicas, optionally with a rate limit. Must be used on the event loop."""
 
     def __init__(
         self,
@@ -97,7 +97,7 @@ class Puller:
         self._last_resort = False
 
     def at_rate(self, rate: RateLimiter) -> Puller:
-        """A puller like this one with a limit for the bytes of all pulls through it."""
+        """Return a copy of this puller whose pulls share the given byte rate limit."""
         rated = copy.copy(self)
         rated._rate = rate
         return rated
@@ -109,9 +109,10 @@ class Puller:
         return puller
 
     async def pull(self, place: ShardPlace, from_node: int, part: Range, progress: RepairProgress) -> Pulled:
-        """Pull all that ``from_node`` holds of a part of a shard into this node's replica.
+        """Pull everything that ``from_node`` has in part of a shard into the local replica.
 
-        Raises ShardUnavailable, PeerUnreachable or the other node's error; RequestError where this node refuses a row.
+        Raises ShardUnavailable, PeerUnreachable or the remote node's error, or RequestError if a row is rejected
+        locally.
         """
         took_s = 0.0
         # Writes with versions below this can no longer arrive.
@@ -195,7 +196,7 @@ class Puller:
         replica: Replica,
         progress: RepairProgress,
     ) -> None:
-        """Pull the cells of one measurement that differ."""
+        """Pull the differing cells of one measurement."""
         pair = place.shard.id, from_node
         theirs = _grid(wire.places, wire.sums)
         cells = self._pulled_cells.cells_to_pull(pair, wire.measurement, own.grids.get(wire.measurement), theirs)
@@ -246,7 +247,7 @@ class Puller:
     async def _store_missing_rows(
         self, place: ShardPlace, replica: Replica, body: bytes, progress: RepairProgress
     ) -> None:
-        """Store the rows of a frame that this replica misses; durable on return."""
+        """Durably store the rows of a frame that the local replica is missing."""
         progress.bytes += len(body)
         batch = await self._digest_server.run(_missing_rows, replica, body)
         if batch is not None:
@@ -262,7 +263,7 @@ class Puller:
             try:
                 stored = await self._digest_server.run(store.submit, key_of(place), batch)
             except Overloaded:
-                # Writes of clients come first.
+                # Back off, because client writes have priority.
                 if turn + 1 == _FULL_TURNS:
                     raise
                 await asyncio.sleep(_FULL_PAUSE_S)
@@ -278,7 +279,7 @@ class Puller:
 
 
 def _shared_tombstones(own: Sequence[Tombstone], theirs: Sequence[Tombstone], horizon: int) -> frozenset[int]:
-    """Ids of the own tombstones that the other replica has, or that are too old to meet a late write."""
+    """Return the IDs of local tombstones that the remote replica has or that are too old to mask a late write."""
     known = by_measurement(theirs)
     return frozenset(
         tombstone_id(one)
@@ -288,12 +289,12 @@ def _shared_tombstones(own: Sequence[Tombstone], theirs: Sequence[Tombstone], ho
 
 
 def _grid(places: bytes, sums: bytes) -> Grid:
-    """The grid in a message of another node; its total stays 0, as nobody uses it."""
+    """Decode a grid received from another node. Its total is unused and is set to 0."""
     return Grid(np.frombuffer(places, "<u2").astype(np.uint16), np.frombuffer(sums, "<u8").astype(np.uint64), 0)
 
 
 def _missing_rows(replica: Replica, body: bytes) -> Batch | None:
-    """The rows of an encoded batch that this replica misses; None for none. Raises ShardUnavailable."""
+    """Return the rows of an encoded batch that the replica is missing, or None. Raises ShardUnavailable."""
     try:
         found = [missing for points in decode_batch(body).points if (missing := replica.missing(points)) is not None]
     except (OSError, CorruptData) as error:
@@ -306,7 +307,7 @@ def _missing_rows(replica: Replica, body: bytes) -> Batch | None:
 
 
 async def frames(pieces: AsyncIterator[bytes], peer: str) -> AsyncGenerator[bytes, None]:
-    """The encoded batches in a stream of frames. Raises the other node's error, or ShardUnavailable."""
+    """Yield the encoded batches in a stream of frames. Raises the remote node's error or ShardUnavailable."""
     buffer = bytearray()
     async for piece in pieces:
         buffer += piece

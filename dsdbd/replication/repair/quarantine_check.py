@@ -19,7 +19,10 @@ class QuarantineCheck:
     """The part of the ``storage`` health check that depends on repair. Use it on the event loop."""
 
     def __init__(self, node: LocalNode, storage: LocalStore, is_clean: Callable[[int], bool]) -> None:
-        """``is_clean`` returns whether the local replica of a shard has all rows of the other replicas."""
+        """Initialize the check.
+
+        ``is_clean`` returns whether the local replica of a shard has all rows of the other replicas.
+        """
         self._node = node
         self._storage = storage
         self._is_clean = is_clean
@@ -39,7 +42,7 @@ class QuarantineCheck:
                 yield Check("storage", WARN, str(one))
 
     def _is_repaired(self, shard_id: int | None) -> bool:
-        """Return whether the shard, or every local shard for None, has other replicas and has all of their rows."""
+        """Return True if the shard is replicated and up to date locally. If ``shard_id`` is None, check all shards."""
         node = self._node
         shards = [
             place.shard

@@ -1,4 +1,4 @@
-"""Read repair: complete an owner's replica before a quorum read uses it, or after hints for it were lost."""
+"""Read repair: brings an owner's replica up to date before a quorum read, or after hints for it were lost."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ if TYPE_CHECKING:
     Pull = Callable[[ShardPlace, int, Range], Awaitable[Pulled]]
 
 _TIMEOUT_S = 10.0
-"""Longest silence of the other node; it sends signs of life while it computes."""
+"""The idle timeout for a peer, which sends keepalives while it computes a response."""
 _METADATA_TIMEOUT_S = 5.0
 _AT_ONCE = 4
-"""Shards of one request that are repaired at the same time."""
+"""The number of shards per request that are repaired concurrently."""
 
 
 class ReadRepair:
-    """Completes replicas on this and other nodes; use it on the event loop.
+    """Repairs local and remote replicas on demand. Must be used on the event loop.
 
-    ``pull`` brings rows of another node into this node's replica as fast as it can, for a waiting client;
-    ``pull_rated`` keeps to the rate of anti-entropy. ``counters``: ``completed`` grows with each replica.
+    ``pull`` fetches rows from another node at full speed, for a waiting client. ``pull_rated`` obeys the anti-entropy
+    rate limit. ``counters["completed"]`` is incremented for each repaired replica.
     """
 
     def __init__(self, node: LocalNode, counters: dict[str, int], pull: Pull, pull_rated: Pull) -> None:
@@ -51,10 +51,10 @@ class ReadRepair:
         min_ns: int,
         max_ns: int,
     ) -> None:
-        """Have an owner pull what a majority of the owners holds of some measurements.
+        """Make an owner pull the given measurements (None for all) from a majority of the owners.
 
-        ``measurements``: None for all; times are inclusive. A read from that owner then sees all that a majority had
-        acknowledged before. Raises ShardUnavailable where no majority answers.
+        The time range is inclusive. A subsequent read from that owner sees every write that a majority had acknowledged
+        before the repair. Raises ShardUnavailable if no majority is reachable.
         """
         if owner == self._node.data_id:
             await self._complete(places, Range(measurements=measurements, min_ns=min_ns, max_ns=max_ns))
@@ -64,7 +64,7 @@ class ReadRepair:
         await self._ask(owner, shards, wanted, min_ns, max_ns, everyone=False)
 
     async def repair_from_all(self, owner: int, places: Sequence[ShardPlace]) -> None:
-        """Have an owner pull what all other owners hold. Raises ShardUnavailable where one is down."""
+        """Make an owner pull from all other owners. Raises ShardUnavailable if any of them is unreachable."""
         if owner == self._node.data_id:
             await self._complete(places, Range(), everyone=True)
         else:
@@ -72,7 +72,7 @@ class ReadRepair:
             await self._ask(owner, shards, None, MIN_NS, MAX_NS, everyone=True)
 
     async def answer(self, body: bytes) -> bytes:
-        """Answer a CompleteRequest. Raises NotOwner, ShardUnavailable."""
+        """Handle a CompleteRequest. Raises NotOwner or ShardUnavailable."""
         request = decode_request(body, CompleteRequest)
         await reach_index(self._node, request.metadata_index, _METADATA_TIMEOUT_S)
         places = []
@@ -97,7 +97,7 @@ class ReadRepair:
                     raise result
 
     async def _complete_one(self, place: ShardPlace, part: Range, *, everyone: bool) -> None:
-        """Pull from other owners until enough of them have answered."""
+        """Pull from all other owners concurrently, until enough pulls have succeeded."""
         owners = place.shard.owners
         others = [owner for owner in owners if owner != self._node.data_id]
         needed = len(others) if everyone else peers_for_majority(owners)

@@ -1,4 +1,4 @@
-"""The schedule of anti-entropy: when to compare which replicas, and whether a replica is complete. Pure."""
+"""Schedules anti-entropy comparisons, and tracks whether each replica is up to date. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -18,32 +18,38 @@ if TYPE_CHECKING:
 MAX_VERSION = (1 << 63) - 1
 """Greater than any version."""
 COST_SHARE = 400
-"""A comparison of one second is not repeated for this many. With three replicas a node makes digests of one for both
-others and is asked by both: one percent of a processor."""
+"""The minimum delay before a comparison is repeated, as a multiple of its CPU time.
+
+With three replicas, a node computes digests for its two peers and serves both of their requests, so this limits
+comparisons to 1% of one CPU.
+"""
 PAIRS_PER_S = 100
-"""Where a node has more pairs of replicas than this times the interval, each is compared less often."""
+"""The maximum rate of routine comparisons. A node with many replica pairs lengthens the interval to meet it."""
 SELDOM = 30
-"""How many times as long the pause is for shards that always change and matter less than the work for them."""
+"""The interval multiplier for shards that change constantly and are not worth frequent comparison."""
 _SOON_COST_SHARE = 10
 _SOON_TURNS = 3
-"""The same for the first comparisons after a difference was found."""
+"""The number of comparisons after a difference that use ``_SOON_COST_SHARE`` instead of ``COST_SHARE``."""
 HANDOFF_TURNS = 10
-"""Comparisons that leave a difference to the other node's hints while these do not get fewer."""
+"""The number of comparisons that defer to a peer's hinted handoff while its hint queue is not shrinking."""
 _MOST_HANDOFF_TURNS = 600
 SOON_S = 1.0
-"""The pause after a comparison that failed or found hints under way; it doubles up to the interval."""
+"""The initial delay after a comparison that failed or found pending hints. Failures double it, up to the interval."""
 _LONGEST_PAUSE_S = 1024.0
 
 
 class _PairState(msgspec.Struct):
-    """The state of this node's replica of a shard compared with the replica of one other owner.
+    """The state of the comparison between a local replica and one other owner's replica.
 
-    ``complete``: this replica holds every value of the other one, as far as is known. ``equal``: the other one holds no
-    more and no less. ``suspicions``: how often there was reason to doubt either. ``is_suspect``: no full comparison has
-    settled the last suspicion yet. ``urgent``: compare without a pause. ``failures``: comparisons in a row that failed
-    or found a difference. ``shared_tombstones``: ids of this replica's tombstones that the other one has, too.
-    ``left_to_handoff``: how often a difference was left to the hints that the other node still delivers;
-    ``queued_bytes``: of these hints at the last comparison; ``stalled_turns``: comparisons since they got fewer.
+    ``complete`` means that the local replica is believed to have every value of the remote replica, and ``equal`` that
+    both have the same values. ``suspicions`` counts the events that cast doubt on either flag, and ``is_suspect`` is
+    True until a full comparison follows the latest such event. ``urgent`` requests a comparison without delay.
+    ``failures`` counts consecutive comparisons that failed or found a difference. ``shared_tombstones`` holds the IDs
+    of local tombstones that the remote replica also has.
+
+    ``left_to_handoff`` counts how often a repair was deferred because the peer is still delivering hints.
+    ``queued_bytes`` is the size of those hints at the last comparison, and ``stalled_turns`` counts the comparisons
+    since that size last decreased.
     """
 
     due_s: float
@@ -60,10 +66,10 @@ class _PairState(msgspec.Struct):
 
 
 class ComparisonResult(NamedTuple):
-    """The result of comparing two replicas, in the terms of ``_PairState``.
+    """The result of comparing two replicas. The fields have the same meaning as in ``_PairState``.
 
-    ``suspicions``: the count when the comparison began. ``bounded``: values just written were left out. ``took_s``:
-    processor time.
+    ``suspicions`` is the count at the start of the comparison. ``bounded`` is True if the newest values were excluded.
+    ``took_s`` is the CPU time spent.
     """
 
     complete: bool
@@ -75,7 +81,7 @@ class ComparisonResult(NamedTuple):
 
 
 class RepairSchedule:
-    """When to compare which pair of replicas, and the last result of each. Times are seconds of a monotonic clock."""
+    """Tracks the due time and last result of each replica comparison. Times are monotonic, in seconds."""
 
     def __init__(self, interval_s: float) -> None:
         self._interval_s = interval_s
@@ -86,24 +92,24 @@ class RepairSchedule:
         self._begun = False
 
     def set_pairs(self, others: Mapping[int, Sequence[int]], now_s: float, seldom: Collection[int] = ()) -> None:
-        """Set the shards of this node, each with its other owners; the first time from newest metadata.
+        """Set the local shards, each with its other owners. The first call must use up-to-date metadata.
 
-        ``seldom``: those of them whose equal replicas are compared less often.
+        ``seldom`` lists the shards that are compared less often while their replicas are equal.
         """
         self._seldom = seldom
         wanted = [(shard, node) for shard, nodes in others.items() for node in nodes]
         for pair in wanted:
             if pair not in self._states:
-                # Replicas created while this node runs begin equal: empty, or complete after a move.
+                # Replicas created after startup are initially consistent: they are either empty or fully transferred.
                 self._states[pair] = _PairState(now_s, complete=self._begun, is_suspect=not self._begun)
-        # Other threads read both: the states of these pairs have to exist before.
+        # Other threads read both dictionaries, so the states must exist before the pairs are published.
         self._others = {shard: tuple(nodes) for shard, nodes in others.items()}
         for pair in self._states.keys() - set(wanted):
             del self._states[pair]
         self._begun = True
 
     def due(self, now_s: float) -> dict[int, list[int]]:
-        """The comparisons due now: shards by the node to compare them with."""
+        """Return the shards that are due for comparison, grouped by the node to compare them with."""
         found: dict[int, list[int]] = {}
         for (shard, node), state in self._states.items():
             if state.due_s <= now_s:
@@ -113,9 +119,10 @@ class RepairSchedule:
     def suspect(
         self, now_s: float, *, shards: Collection[int] | None = None, node: int | None = None, lightly: bool = False
     ) -> None:
-        """Compare pairs at once, because what is known of them may be wrong: these shards or all, one node or all.
+        """Mark replica pairs as suspect and schedule an immediate comparison.
 
-        ``lightly``: this replica still counts as complete until then.
+        ``shards`` and ``node`` restrict the pairs, and None means all. If ``lightly`` is true, the local replica is
+        still considered complete until the comparison.
         """
         for (shard, other), state in self._states.items():
             if (shards is None or shard in shards) and node in (None, other):
@@ -142,17 +149,17 @@ class RepairSchedule:
         state.is_suspect = True
 
     def suspicions(self, pair: Pair) -> int:
-        """How often there was reason to doubt a pair; ``record_result`` compares it with the count at the end."""
+        """Return how often a pair has been marked as suspect. ``record_result`` uses the count to detect races."""
         state = self._states.get(pair)
         return 0 if state is None else state.suspicions
 
     def needs_full_comparison(self, pair: Pair) -> bool:
-        """Whether the next comparison must include the newest values: those just written may be the lost ones."""
+        """Return True if the next comparison must include the newest values, because recent writes may be missing."""
         state = self._states.get(pair)
         return state is None or state.is_suspect
 
     def record_result(self, pair: Pair, result: ComparisonResult, now_s: float) -> None:
-        """Record the result of a comparison; a suspicion that came up while it ran remains."""
+        """Record the result of a comparison. A pair that became suspect during the comparison remains suspect."""
         state = self._states.get(pair)
         if state is None:
             return
@@ -168,19 +175,19 @@ class RepairSchedule:
             result.shared_tombstones,
         )
         state.left_to_handoff = state.stalled_turns = 0
-        # Where the other replica misses values it has to pull them first; this node then compares once more.
+        # If the remote replica is missing values, it must pull them first. This node then compares again.
         interval_s = max(self._interval_s, len(self._states) / PAIRS_PER_S) * (SELDOM if pair[0] in self._seldom else 1)
         wait_s = interval_s if result.equal else self._pause_s(state)
         share = COST_SHARE if result.equal or state.failures >= _SOON_TURNS else _SOON_COST_SHARE
         state.failures = 0 if result.equal else state.failures + 1
         state.due_s = now_s + max(wait_s, share * result.took_s)
         if result.equal:
-            # Pairs that are due together share a request.
+            # Round the due time, so that pairs become due together and share a request.
             grain_s = self._interval_s / 10
             state.due_s = math.floor(state.due_s / grain_s) * grain_s
 
     def record_failure(self, pair: Pair, now_s: float) -> None:
-        """Record that a comparison failed; the next one follows after a growing pause."""
+        """Record a failed comparison, and schedule a retry with exponential backoff."""
         state = self._states.get(pair)
         if state is not None:
             state.due_s = now_s + self._pause_s(state)
@@ -190,13 +197,13 @@ class RepairSchedule:
         return self._backoff.pause_s(state.failures + 1)
 
     def record_difference(self, pair: Pair) -> None:
-        """Record that the replicas differ: this one may miss values."""
+        """Record that two replicas differ, so the local replica may be missing values."""
         state = self._states.get(pair)
         if state is not None:
             state.complete = state.equal = False
 
     def leave_to_handoff(self, pair: Pair, queued_bytes: int, now_s: float) -> bool:
-        """Whether to leave a difference, for a while, to the hints that the other node is about to deliver."""
+        """Return True if a repair should be deferred because the peer is about to deliver hints to this node."""
         state = self._states.get(pair)
         if state is None or not queued_bytes:
             return False
@@ -209,17 +216,17 @@ class RepairSchedule:
         return True
 
     def next_due_s(self) -> float | None:
-        """When the next comparison is due; None while there is nothing to compare."""
+        """Return the time at which the next comparison is due, or None if there is nothing to compare."""
         return min((state.due_s for state in self._states.values()), default=None)
 
     def is_clean(self, shard: int) -> bool:
-        """Whether this node's replica held all that a majority of the owners, itself included, held when last compared.
+        """Return True if the local replica was up to date with a majority of the owners when last compared.
 
-        Any thread may call it.
+        The majority includes this node. This method is thread-safe.
         """
         others = self._others.get(shard)
         if others is None:
-            return self._begun  # created a moment ago
+            return self._begun  # the shard has just been created
         missing = peers_for_majority((0, *others))
         for node in others:
             if (state := self._states.get((shard, node))) is not None:
@@ -227,17 +234,17 @@ class RepairSchedule:
         return missing <= 0
 
     def all_clean(self) -> bool:
-        """Whether the replicas of all shards of this node are clean."""
+        """Return True if every local replica is up to date with a majority of its owners."""
         return all(map(self.is_clean, self._others))
 
     def unequal_count(self) -> int:
-        """The number of pairs that are not known to be equal."""
+        """Return the number of replica pairs that are not known to be equal."""
         return sum(not state.equal for state in self._states.values())
 
     def settled_tombstone_version(self, shard: int, known: Iterable[Tombstone]) -> int:
-        """The version up to which every other owner has the tombstones of this node's replica; 0 for none.
+        """Return the version up to which every other owner has the local replica's tombstones, or 0 if unknown.
 
-        Any thread may call it.
+        This method is thread-safe.
         """
         others = self._others.get(shard)
         if others is None:

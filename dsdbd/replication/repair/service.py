@@ -1,7 +1,7 @@
-"""Anti-entropy: every owner compares its replicas with those of the other owners, and pulls the rows it misses.
+"""Anti-entropy: every owner compares its replicas with the other owners, and pulls the rows it is missing.
 
-This repairs losses that no coordinator knows of: a lost hint queue, a quarantined segment file, a crash between the
-answer to a client and its hints. After a crash a node compares all of its replicas again.
+This repairs losses that no coordinator knows about, such as a lost hint queue, a quarantined segment file, or a crash
+between acknowledging a write and storing its hints. After a crash, a node compares all of its replicas again.
 """
 
 from __future__ import annotations
@@ -47,18 +47,18 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("repair")
 _SETTLE_S = 2.0
-"""Younger values of a shard that takes writes are still on their way to all owners, and no difference."""
+"""In a shard that is receiving writes, values newer than this may still be in flight and are not compared."""
 _SHARDS_AT_ONCE = 128
-"""Shards whose totals are asked for in one request."""
+"""The maximum number of shards whose totals are fetched in one request."""
 _TIMEOUT_S = 10.0
-"""Longest silence of the other node; it sends signs of life while it computes."""
+"""The idle timeout for a peer, which sends keepalives while it computes a response."""
 _LEAST_PAUSE_S = 0.05
 _LONGEST_PAUSE_S = 1.0
 _BARRIER_TIMEOUT_S = 5.0
 
 
 class _Comparison(NamedTuple):
-    """A comparison that begins: the part of the shard, and how often the pair had been suspected by then."""
+    """A comparison in progress: the part of the shard, and the pair's suspicion count when it started."""
 
     part: Range
     suspicions: int
@@ -68,7 +68,7 @@ class _Comparison(NamedTuple):
 
 
 class AntiEntropy:
-    """Keeps the replicas of this node equal to those of the other owners; use it on the event loop."""
+    """Keeps the local replicas consistent with the other owners' replicas. Must be used on the event loop."""
 
     def __init__(
         self,
@@ -116,34 +116,35 @@ class AntiEntropy:
             node.statistics.register("antiEntropy", self.counters)
             node.statistics.register("goneCoordinators", self.crashed_coordinators.counters)
         node.metadata.on_change(lambda _: self._changed.set())
-        # Nobody knows yet what a node wrote while it was unreachable.
+        # The writes that a node accepted while it was unreachable are unknown until the replicas are compared.
         detector.on_up(self._on_node_up)
 
     # --- state of the replicas
 
     def is_clean(self, shard_id: int) -> bool:
-        """Whether this node's replica of a shard is known to hold all that a majority of the owners does.
+        """Return True if the local replica is known to have everything that a majority of the owners has.
 
-        After a start, and after the connection to other owners was lost, it is not clean until it was compared.
+        After a restart or a loss of contact with other owners, the result is False until the replica has been compared.
         """
         if not self._enabled:
             return True
         if self._detector.may_have_missed_writes():
             return False
-        # Another thread may have found damage that the schedule has not heard of yet.
+        # Another thread may have found corruption that has not been reported to the schedule yet.
         damages = self._damages(shard_id)
         return (damages is None or damages == self._known_damages.get(shard_id)) and self._schedule.is_clean(shard_id)
 
     def is_all_clean(self) -> bool:
-        """Whether all replicas of this node are clean, as of a moment ago."""
+        """Return True if all local replicas are up to date. The result may be slightly stale."""
         if not self._enabled:
             return True
         return self._all_clean and not self._detector.may_have_missed_writes() and not self._takeovers.overdue()
 
     def settled_tombstone_version(self, shard_id: int) -> int:
-        """The version up to which every owner is known to have this replica's tombstones. Any thread may call it.
+        """Return the version up to which every owner is known to have the local replica's tombstones. Thread-safe.
 
-        0 while a new replica is copied, or while some node may hold the files of a former owner: it may miss them.
+        The result is 0 during a transfer of the shard, and while a previous owner may still have files, because those
+        replicas may lack the tombstones.
         """
         if not self._enabled:
             return MAX_VERSION
@@ -153,18 +154,18 @@ class AntiEntropy:
         return 0 if shard is None else self._schedule.settled_tombstone_version(shard_id, shard.tombstones())
 
     def suspect_refusing(self, *shards: int) -> None:
-        """Suspect replicas that refused a write or deletion which other owners may have stored."""
+        """Mark replicas as suspect because they rejected a write or delete that other owners may have stored."""
         for shard_id in shards:
             self._schedule.suspect_refusing(shard_id, self._now_s())
         self._all_clean = self._schedule.all_clean()
 
     def on_damage(self, shard_id: int) -> None:
-        """Compare a shard at once after one of its files was found damaged."""
+        """Schedule an immediate comparison of a shard in which a corrupt file was found."""
         self._suspect_damaged([shard_id])
         self._changed.set()
 
     def progress(self) -> list[Row]:
-        """Pulls of this node that run or ended recently."""
+        """Return the SHOW REPAIRS rows for this node's running and recently finished pulls."""
         return self._recent.rows()
 
     # --- one pull
@@ -212,7 +213,7 @@ class AntiEntropy:
             self.digest_server.close()
 
     async def _wait_for_current_metadata(self) -> None:
-        """Wait for metadata as new as any: replicas created from then on need no first comparison."""
+        """Wait for up-to-date metadata, so that replicas created afterwards need no initial comparison."""
         while True:
             try:
                 await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
@@ -255,12 +256,12 @@ class AntiEntropy:
             self._rounds[node_id] = group.create_task(self._compare_all(node_id, shards))
 
     def _note_write_targets(self, places: Iterable[ShardPlace], own: int) -> None:
-        """Remember since which metadata the shards of this node have their present owners."""
+        """Record the metadata index at which the owners of the local shards last changed."""
         mine = [place.shard for place in places if own in place.shard.owners]
         owned = {shard.id: lookups.write_targets(shard) for shard in mine}
         if owned == self._owned:
             return
-        # Before the schedule forgets a former owner: from now on its files count as a stale replica.
+        # Do this before the schedule forgets a previous owner, whose files now count as a stale replica.
         self._may_forget_tombstones = False
         self._owned, self._owned_index = owned, self._node.metadata.state.index
         self._with_incoming = frozenset(shard.id for shard in mine if shard.incoming)
@@ -270,7 +271,7 @@ class AntiEntropy:
         return may_forget_tombstones(others, self._detector.clear_indexes(), self._owned_index)
 
     async def _compare_all(self, node_id: int, shards: Sequence[int]) -> None:
-        """Compare shards with one other node, one group after another; raises nothing."""
+        """Compare shards with one peer, in sequential batches. Never raises."""
         try:
             for some in in_groups(shards, _SHARDS_AT_ONCE):
                 try:
@@ -319,7 +320,7 @@ class AntiEntropy:
     async def _own_totals(
         self, node_id: int, places: Sequence[ShardPlace], comparisons: Mapping[int, _Comparison]
     ) -> dict[int, ReplicaTotals]:
-        """The totals of this node's replicas; an unreadable replica is left out and delays no other."""
+        """Return the totals of the local replicas, skipping any replica that cannot be read."""
         found = {}
         for place in places:
             try:
@@ -338,7 +339,7 @@ class AntiEntropy:
         queued_bytes: int,
         comparison: _Comparison,
     ) -> None:
-        """Pull the rows that only the other replica has, unless hints are about to bring them."""
+        """Pull the rows that only the remote replica has, unless pending hints are about to deliver them."""
         pair = place.shard.id, node_id
         self.counters["compared"] += 1
         if (own.total, own.tombstones) == (other.total, other.tombstones):
@@ -361,7 +362,7 @@ class AntiEntropy:
         self._schedule.record_result(pair, result, self._now_s())
 
     def _suspect_damaged(self, shards: Iterable[int]) -> None:
-        """Suspect the replicas in which damaged files were found since the last call."""
+        """Mark replicas as suspect if corrupt files were found in them since the last call."""
         for shard_id in shards:
             damages = self._damages(shard_id)
             if damages is not None and self._known_damages.get(shard_id) != damages:
@@ -370,7 +371,7 @@ class AntiEntropy:
                 self._all_clean = False
 
     def _damages(self, shard_id: int) -> tuple[Shard, int] | None:
-        """A replica with damaged files, and how many were found; None without damage."""
+        """Return a local shard and its number of corrupt files, or None if it has no corrupt files."""
         shard = None if self._storage.opened is None else self._storage.opened.shard(shard_id)
         return None if shard is None or not shard.damages else (shard, shard.damages)
 
@@ -379,7 +380,7 @@ class AntiEntropy:
         return _Comparison(Range(below=below), self._schedule.suspicions(pair))
 
     def _version_bound(self, shard_id: int) -> int:
-        """The version below which values are compared; 0 for all, where the shard has not changed for a while."""
+        """Return the exclusive upper bound on versions to compare, or 0 (no bound) if the shard is idle."""
         store, now_s = self._storage.opened, self._now_s()
         shard = None if store is None else store.shard(shard_id)
         if shard is None:
@@ -390,12 +391,13 @@ class AntiEntropy:
             self._seen_changes[shard_id] = shard.changes, now_s
         if now_s - since_s >= _SETTLE_S:
             return 0
-        # The same bound for all comparisons of one interval, on every node: each replica then adds up its rows once.
+        # Round the bound so that all nodes use the same one within an interval, and each replica computes its totals
+        # once.
         settled = self._settled_version()
         return settled - settled % max(1, int(self._config.check_interval_s * 1e9))
 
     def _settled_version(self) -> int:
-        """The version below which every write has reached its owners or failed."""
+        """Return the version below which every write has either reached its owners or failed."""
         return self._settled.look(self._now_s(), self._node.clock.now_ns(), self._clock.last)
 
     def _on_node_up(self, node_id: int) -> None:
@@ -405,9 +407,9 @@ class AntiEntropy:
         self.suspect(node=node_id, lightly=reports)
 
     def suspect(self, *, node: int | None = None, shards: Collection[int] | None = None, lightly: bool = False) -> None:
-        """Compare at once, because replicas may differ: with one node or all, these shards or all."""
+        """Schedule an immediate comparison of ``shards`` with ``node``. None means all shards or all nodes."""
         self._schedule.suspect(self._now_s(), shards=shards, node=node, lightly=lightly)
-        # Reads ask before the next round computes it.
+        # Update the flag now, because reads check it before the next round recomputes it.
         self._all_clean = self._schedule.all_clean()
         self._changed.set()
 

@@ -1,10 +1,10 @@
-"""Syncs a whole shard from another node, at a cost that does not grow with the writes that arrive meanwhile.
+"""Synchronizes a whole shard from another node, at a cost that is not inflated by concurrent writes.
 
-A shard that takes writes differs between any two nodes at any moment, by the writes on their way. Compared as it is,
-the cells written to would always differ and be sent whole. So the sync has two steps, divided by a version of a moment
-ago: older rows by digests, because they hardly change any more; then the few rows of that version and newer ones as
-they are. Every row belongs to one of the steps, whatever the clocks say: a wrong clock makes more rows be sent, never
-fewer.
+Replicas of a shard that is receiving writes always differ by the writes in flight. A plain comparison would therefore
+find that every active cell differs, and would transfer those cells in full. Instead, the sync is split at a recent
+version. Older rows rarely change and are compared by digest, and the few rows at or above that version are pulled
+separately. Every row belongs to one of the two steps, so clock skew can increase the number of rows sent but never
+causes rows to be missed.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _ON_THEIR_WAY_NS = 2_000_000_000
 
 
 class ShardSync:
-    """Pulls whole shards into the replicas of one node; use it on the event loop."""
+    """Pulls whole shards into the local replicas. Must be used on the event loop."""
 
     def __init__(self, node: LocalNode, clock: VersionClock, puller: Puller) -> None:
         self._node = node
@@ -33,21 +33,21 @@ class ShardSync:
         self._puller = puller
 
     async def pull(self, place: ShardPlace, from_node: int) -> None:
-        """Pull all that another node held of a shard when it was asked.
+        """Pull everything that another node had in a shard at the time of the request.
 
-        Raises ShardUnavailable and other DSDBErrors where that fails; rows that arrived before stay.
+        Raises ShardUnavailable or another DSDBError on failure. Rows that were already received are retained.
         """
         await self.pull_since(place, from_node, await self.pull_settled(place, from_node))
 
     async def pull_settled(self, place: ShardPlace, from_node: int) -> int:
-        """Pull all rows below the version that is returned. Raises as ``pull`` does."""
-        # Versions follow the newest one seen, so a clock that is ahead moves those of all nodes.
+        """Pull all rows below a recent version, and return that version. Raises the same errors as ``pull``."""
+        # Versions track the highest version seen, so one fast clock advances the versions of all nodes.
         bound = max(self._node.clock.now_ns(), self._clock.last) - _ON_THEIR_WAY_NS
         await self._pull(place, from_node, Range(below=bound))
         return bound
 
     async def pull_since(self, place: ShardPlace, from_node: int, since: int) -> None:
-        """Pull all rows of the version ``since`` and newer. Raises as ``pull`` does."""
+        """Pull all rows with version ``since`` or higher. Raises the same errors as ``pull``."""
         await self._pull(place, from_node, Range(since=since))
 
     async def _pull(self, place: ShardPlace, from_node: int, part: Range) -> None:

@@ -1,8 +1,8 @@
-"""Stale replicas: files of shards that a node no longer owns. While one exists, owners must keep their tombstones.
+"""Tracks stale replicas, which are files of shards that a node no longer owns.
 
-A former owner, or a node whose copy was cancelled half-way, may have been away while points were deleted; when it is
-back, it hands its rows to an owner. An owner that had dropped the tombstone by then would take deleted points for lost
-ones.
+Owners must retain their tombstones while a stale replica exists. A previous owner, or the target of a cancelled shard
+transfer, may have been down while points were deleted. When it recovers, it hands its rows over to an owner. If that
+owner had already purged the tombstone, the deleted points would reappear.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _CHECK_INTERVAL_S = 1.0
 
 
 class StaleReplicas:
-    """Reports whether this node holds stale replicas; use it on the event loop."""
+    """Reports whether this node has stale replicas. Must be used on the event loop."""
 
     def __init__(self, node: LocalNode, storage: LocalStore) -> None:
         self._node = node
@@ -30,10 +30,10 @@ class StaleReplicas:
         self._next_check_s = float("-inf")
 
     def clear_index(self) -> int:
-        """The index of the metadata by which this node held no stale replica, a second ago at most.
+        """Return a metadata index at which this node had no stale replicas. The result is cached for one second.
 
-        UNKNOWN while it holds one, or while its storage is not open. A replica that becomes stale later does so by
-        metadata of a greater index.
+        Returns UNKNOWN if the node has a stale replica or its storage is not open. A replica can become stale later
+        only at a higher metadata index.
         """
         node, now_s = self._node, self._node.clock.monotonic_s()
         if now_s < self._next_check_s:
@@ -49,9 +49,9 @@ class StaleReplicas:
 
 
 def may_forget_tombstones(data_nodes: Collection[int], clear: Mapping[int, int], since_index: int) -> bool:
-    """Whether no stale replica can hold a point that a dropped tombstone had hidden.
+    """Return True if no stale replica exists that could bring back points masked by a purged tombstone.
 
-    ``data_nodes``: all other registered nodes; ``clear``: the last ``clear_index`` of each reachable one;
-    ``since_index``: of the metadata by which the shards got their present owners.
+    ``data_nodes`` lists all other registered data nodes. ``clear`` holds the latest ``clear_index`` of each reachable
+    node. ``since_index`` is the metadata index at which the shards got their current owners.
     """
     return all(clear.get(node_id, UNKNOWN) >= since_index for node_id in data_nodes)

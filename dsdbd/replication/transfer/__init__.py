@@ -1,14 +1,14 @@
-"""Copies shards to new owners, and removes the files of former ones.
+"""Shard transfers: copies shards to new owners, and removes the files from previous owners.
 
-That a node shall take a copy is a fact in the metadata (``Shard.incoming``), not a job of some process, so it survives
-every crash. The node sees it (``receiver``) and gets every write from then on. It copies the files of one owner as they
-are, and pulls the rows that the owners hold beyond them: older ones by digests, the newest by their versions. Then it
-proposes the one command that makes it an owner and, in a move, ends the ownership of another node.
+A pending transfer is recorded in the metadata (``Shard.incoming``) rather than in a process, so it survives any crash.
+The target node notices the entry (``receiver``) and receives every write from then on. It copies one owner's files
+verbatim, and then pulls any further rows from the owners: older rows by digest, and the newest rows by version.
+Finally, it proposes a single command that makes it an owner and, for a move, removes the replaced owner.
 
-A coordinator that has not heard of the change may still write to the former owners. So the new owner pulls from them
-once more, and answers nothing about the shard before (``takeover``); and a former owner removes its files only when an
-owner has pulled from it and confirmed that it holds everything (``shard_cleanup``, ``final_sync``).
+A coordinator with stale metadata may still write to the previous owners. The new owner therefore pulls from them once
+more before it serves the shard (``takeover``). A previous owner removes its files only after a current owner has pulled
+from it and confirmed that it has all the data (``shard_cleanup``, ``final_sync``).
 
-``operations`` plans and starts moves for an operator, by the pure functions of ``meta.placement``. The leader restores
-missing replicas by itself (``services.placement.replication_factor``).
+``operations`` plans and starts moves that an operator requests, using the pure functions in ``meta.placement``. The
+leader restores missing replicas automatically (``services.placement.replication_factor``).
 """

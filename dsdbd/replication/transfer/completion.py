@@ -1,4 +1,4 @@
-"""When a copied shard counts as a replica: the owners to copy from, and those it has to be compared with. Pure."""
+"""Decides which owners a new replica is copied from and compared with before it is complete. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -11,23 +11,24 @@ if TYPE_CHECKING:
 
 
 def copy_sources(shard: Shard, down: Collection[int]) -> list[int]:
-    """The owners to copy from, those that are up first, rotated by shard so that not all copies come from one node."""
+    """Return the owners to copy from, reachable owners first, rotated by shard ID to spread the load."""
     turn = shard.id % max(1, len(shard.owners))
     turned = [*shard.owners[turn:], *shard.owners[:turn]]
     return sorted(turned, key=lambda owner: owner in down)
 
 
 def may_complete(shard: Shard, replaces: int, compared: Collection[int], down: Collection[int], needed: int) -> bool:
-    """Whether a copy that holds all rows of the owners in ``compared`` may count as a replica.
+    """Return True if a new replica that has all rows of the owners in ``compared`` may become an owner.
 
-    It needs every owner that is up, because a point that a majority acknowledged may be on two of three owners only,
-    and one of these may be the one that is replaced. It needs ``needed`` owners at least, whatever this node sees down.
+    The replica must have been compared with every reachable owner, because a point acknowledged by a majority may be on
+    only two of three owners, one of which may be the owner being replaced. It must also have been compared with at
+    least ``needed`` owners, regardless of which nodes appear to be down.
 
-    Points written during the comparison are not lost either. An owner sends everything it holds when it is asked, so
-    points of coordinators that did not know of the copy yet are included. Later on, a coordinator that knows of the
-    copy writes to this node as well, or stores a hint for it. One that does not know of it, or that wrote between the
-    comparison and the change of owners, wrote to owners that stay, with which anti-entropy goes on comparing, and to
-    the one that leaves, whose files stay until an owner holds all of their rows (``final_sync``).
+    Points written during the comparison are not lost. An owner sends everything it has at the time of the request,
+    which includes writes from coordinators that did not yet know about the transfer. A coordinator that knows about the
+    transfer also writes to this node or stores a hint for it. Any other write reaches the remaining owners, which
+    anti-entropy continues to compare, and the departing owner, whose files are retained until a current owner has all
+    their rows (``final_sync``).
     """
     if len({*compared} & {*shard.owners}) < needed:
         return False
@@ -46,11 +47,12 @@ def may_answer(
     *,
     overdue: bool,
 ) -> bool:
-    """Whether a new owner that synced with the former owners in ``compared`` holds all writes that these confirmed.
+    """Return True if a new owner may serve a shard after syncing with the previous owners in ``compared``.
 
-    ``unreachable``: former owners that do not answer; ``removed``: those of them that left the cluster, so that nothing
-    ever comes from them. ``overdue``: one has failed for long. Writes that it alone confirmed are then not waited for,
-    but those of a majority are: each is at one of ``owners_needed`` owners at least.
+    ``unreachable`` lists the previous owners that are unreachable, and ``removed`` lists those that have left the
+    cluster and will never respond. ``overdue`` means that a previous owner has been failing for a long time. In that
+    case the new owner stops waiting for writes that only that owner acknowledged. It still needs all writes
+    acknowledged by a majority, which any ``owners_needed`` owners have between them.
     """
     needed = owners_needed(shard)
     if may_complete(shard, replaces, compared, unreachable, needed) or {*shard.owners} - {*removed} <= {*compared}:
@@ -59,9 +61,10 @@ def may_answer(
 
 
 def owners_needed(shard: Shard) -> int:
-    """How many owners have one in common with every majority.
+    """Return the smallest number of owners that is guaranteed to overlap with every majority.
 
-    A copy compared with fewer may miss acknowledged points, and a quorum read that counted it would be short, silently.
+    A replica that was compared with fewer owners may be missing acknowledged points, so a quorum read that includes it
+    could silently return incomplete results.
     """
     return _overlapping_every_majority(len(shard.owners))
 
@@ -82,7 +85,7 @@ def _overlapping_every_majority(replicas: int) -> int:
 
 
 def too_few_compared(shard: Shard, compared: Collection[int], down: Collection[int], needed: int) -> str:
-    """The reason why a copy does not count as a replica yet, for the operator."""
+    """Return a message for the operator that explains why a new replica cannot become an owner yet."""
     had = len({*compared} & {*shard.owners})
     unreachable = ", ".join(str(owner) for owner in sorted(shard.owners) if owner in down and owner not in compared)
     return f"shard {shard.id} was compared with {had} of its {len(shard.owners)} owners, {needed} are needed" + (

@@ -1,7 +1,7 @@
-"""The receiving side of copying files: asks an owner for its files, and brings each to this node's disk, verified.
+"""The receiving side of file transfer: lists an owner's files, then downloads and verifies each file.
 
-An interrupted file continues where it ended. Its digest covers all of it, so that no remains of a crash can become part
-of a shard unnoticed.
+An interrupted download resumes where it stopped. The digest covers the whole file, so corrupt data left by a crash
+cannot become part of a shard undetected.
 """
 
 from __future__ import annotations
@@ -27,17 +27,20 @@ if TYPE_CHECKING:
     from dsdbd.cluster.rpc.client import PeerClient
 
 _LIST_TIMEOUT_S = 120.0
-"""The owner writes its rows in memory to files first."""
+"""The timeout for listing a shard's files, which is long because the owner first flushes its head."""
 _SILENCE_S = 30.0
-"""How long a stream may stand still: to make the digest, the owner reads the part again that the receiver has."""
+"""The idle timeout for a file stream. On resume, the owner first rereads the skipped bytes to compute the digest."""
 _SIZES_TIMEOUT_S = 10.0
 _SYNC_BYTES = 16 << 20
-"""Bytes after which a copy is synced, so that syncs of the write-ahead log never wait for much of it."""
+"""The number of bytes after which a download is synced, so that WAL syncs never wait for much dirty data."""
 
 
 @contextlib.asynccontextmanager
 async def listing(peers: PeerClient, address: str, shard_id: int) -> AsyncIterator[Listing]:
-    """The files of a shard at an owner, leased until the block ends. Raises the owner's error, PeerUnreachable."""
+    """List a shard's files on an owner, and hold a lease on them for the duration of the ``with`` block.
+
+    Raises PeerUnreachable or the owner's error.
+    """
     body = encode(ListRequest(shard_id))
     raw = await peers.call(address, "POST", "/internal/files", body, timeout_s=_LIST_TIMEOUT_S)
     found = decode_answer(raw, Listing, address)
@@ -45,7 +48,7 @@ async def listing(peers: PeerClient, address: str, shard_id: int) -> AsyncIterat
         yield found
     finally:
         if found.token:
-            # Without an answer the lease ends by itself.
+            # If the request fails, the lease expires automatically.
             with contextlib.suppress(DSDBError):
                 await peers.call(address, "DELETE", f"/internal/files/{found.token}", timeout_s=_SIZES_TIMEOUT_S)
 
@@ -60,19 +63,20 @@ async def fetch(
     pace: Callable[[int], Awaitable[None]],
     threads: Executor | None = None,
 ) -> bytes:
-    """Receive one listed file into ``target``, after the bytes that it has already; the last bytes are not synced yet.
+    """Download a listed file to ``target``, resuming after any existing bytes, and return its digest.
 
-    Returns the digest of its bytes. ``pace`` is called with the number of bytes received, and may wait. ``threads``
-    receive them. Raises CorruptData where the digest differs (the target is removed, the next attempt starts from its
-    first byte), PeerUnreachable, the owner's error, and OSError.
+    The end of the file is not yet synced on return. ``pace`` is called with the number of bytes received, and may wait
+    to limit the rate. ``threads`` is the executor that receives the data. If the digest does not match, the target is
+    removed so that the next attempt starts over, and CorruptData is raised. Also raises PeerUnreachable, OSError or the
+    owner's error.
     """
     loop = asyncio.get_running_loop()
     copy = await asyncio.to_thread(_PartialFile, target, entry.size_bytes)
     try:
         left = copy.left_bytes
         path = f"/internal/files/{token}/{index}?offset={copy.size_bytes}"
-        # When the owner goes down, the waiting calls are cancelled; the stream turns that into an error with the name
-        # of the node, but only inside this block.
+        # If the owner goes down, pending calls are cancelled. The stream converts the cancellation to an error that
+        # identifies the node, but only inside this block.
         async with peers.stream(address, "GET", path, timeout_s=_SILENCE_S, piece_bytes=PIECE_BYTES) as stream:
             came, connection = stream.take_over()
             copy.receives_from(address, connection)
@@ -93,7 +97,7 @@ async def fetch(
         whole = await asyncio.to_thread(copy.is_whole)
     finally:
         copy.disconnect()
-        # In a thread, because after a cancellation another one may still be writing.
+        # Close the file in a thread, because another thread may still be writing to it after a cancellation.
         _ = loop.run_in_executor(None, copy.close)
     if not whole:
         await asyncio.to_thread(target.unlink, missing_ok=True)
@@ -102,17 +106,20 @@ async def fetch(
 
 
 async def sizes_at(peers: PeerClient, address: str, shard_ids: Iterable[int] = ()) -> SizesAnswer:
-    """Bytes of shards at a node, of all shards for none. Raises PeerUnreachable or the node's error."""
+    """Return the sizes of the given shards on a node, or of all its shards if ``shard_ids`` is empty.
+
+    Raises PeerUnreachable or the node's error.
+    """
     body = encode(SizesRequest(tuple(shard_ids)))
     raw = await peers.call(address, "POST", "/internal/sizes", body, timeout_s=_SIZES_TIMEOUT_S)
     return decode_answer(raw, SizesAnswer, address)
 
 
 class _PartialFile:
-    """A file that grows to ``wanted_bytes``; every method but ``disconnect`` and ``receives_from`` blocks.
+    """A file being downloaded, with a final size of ``wanted_bytes``.
 
-    The lock keeps a writer that nobody waits for any more from a closed descriptor, which may be another file's by
-    then.
+    Methods that access the file block. The lock prevents a cancelled writer from using a closed file descriptor, which
+    may have been reused for a different file.
     """
 
     def __init__(self, path: Path, wanted_bytes: int) -> None:
@@ -134,17 +141,17 @@ class _PartialFile:
 
     @property
     def left_bytes(self) -> int:
-        """Bytes still to receive, the digest included."""
+        """The number of bytes still to receive, including the trailing digest."""
         return self._wanted_bytes - self.size_bytes + DIGEST_BYTES - len(self._rest)
 
     def receives_from(self, address: str, connection: socket.socket | None) -> None:
-        """Set the connection that ``receive`` reads from; it is closed with the file."""
+        """Set the connection that ``receive`` reads from. The connection is closed together with the file."""
         self._address, self._connection = address, connection
         if connection is not None:
             connection.settimeout(_SILENCE_S)
 
     def receive(self, size_bytes: int) -> int:
-        """Append this many bytes of the stream; returns how many. Raises PeerUnreachable, OSError."""
+        """Receive and append ``size_bytes`` bytes, and return the count. Raises PeerUnreachable or OSError."""
         with self._lock:
             came = 0
             while came < size_bytes:
@@ -162,7 +169,7 @@ class _PartialFile:
         return came
 
     def take(self, data: bytes) -> None:
-        """Append bytes of the stream: those of the file, then its digest."""
+        """Append bytes from the stream, which consists of the file contents followed by the digest."""
         with self._lock:
             self._take(memoryview(data))
 
@@ -176,7 +183,7 @@ class _PartialFile:
             self._unsynced_bytes = 0
 
     def _write(self, view: memoryview) -> None:
-        """Append to the file; a closed one raises ValueError, which nobody sees."""
+        """Append to the file. If the file is closed, the resulting ValueError is ignored by the cancelled caller."""
         while view:
             written = self._file.write(view)
             self.size_bytes += written
@@ -184,15 +191,15 @@ class _PartialFile:
             view = view[written:]
 
     def is_whole(self) -> bool:
-        """Whether the received digest matches the received bytes."""
+        """Return True if the file is complete and matches the received digest."""
         return self.size_bytes == self._wanted_bytes and self._rest[:DIGEST_BYTES] == self.digest()
 
     def digest(self) -> bytes:
-        """The digest of the received bytes."""
+        """Return the digest of the bytes received so far."""
         return self._digest.digest()
 
     def disconnect(self) -> None:
-        """End a ``receive`` that waits for bytes."""
+        """Shut down the connection to interrupt a blocked ``receive``."""
         if self._connection is not None:
             with contextlib.suppress(OSError):
                 self._connection.shutdown(socket.SHUT_RDWR)

@@ -1,7 +1,7 @@
-"""The sending side of copying files: lists the segment files of a shard, leases them to the reader, and sends them.
+"""The sending side of file transfer: lists a shard's segment files, leases them to the reader, and sends them.
 
-Copies for moves, for restored replicas and for backups all start here. A listing protects its files from compaction and
-removal until it is closed, or until its lease expires; it does not outlive the daemon.
+Shard moves, re-replication and backups all use this module. A listing protects its files from compaction and removal
+until it is closed, its lease expires or the daemon stops.
 """
 
 from __future__ import annotations
@@ -39,16 +39,15 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("transfer")
 _READERS = 2
-"""Threads that read files for other nodes, one piece at a time."""
+"""The number of threads that read file chunks for other nodes."""
 _LISTERS = 2
-"""Threads that write the rows in memory to files before a shard is copied. The rows stay readable meanwhile, and writes
-go to the next head, so that only the copy waits."""
+"""The number of threads that flush a shard's head before it is copied. Reads and writes continue during the flush."""
 _MOST_SUMS_BYTES = 32 << 20
-"""Size of the row digests in a listing; for further files the receiver computes them from the rows."""
+"""The size limit for row digests in a listing. For the remaining files, the receiver computes the digests."""
 
 
 class _OpenListing(msgspec.Struct):
-    """An open listing: its files in order, and ``held``, which releases them."""
+    """An open file listing. Closing ``held`` releases the files."""
 
     held: contextlib.ExitStack
     paths: list[Path]
@@ -60,7 +59,7 @@ class _OpenListing(msgspec.Struct):
 
 
 class FileServer:
-    """The file listings of one node that others are reading. Use it on the event loop."""
+    """Serves shard files to other nodes and manages their leases. Must be used on the event loop."""
 
     def __init__(self, node: LocalNode, storage: LocalStore, clock: VersionClock) -> None:
         self._node = node
@@ -73,10 +72,10 @@ class FileServer:
         self._listing = gentle_threads(_LISTERS, "dsdb-copy")
 
     async def list_files(self, shard_id: int) -> Listing:
-        """Write the rows in memory to files, and list the shard's files, which stay until ``close``.
+        """Flush a shard's head and list its files, which are retained until ``close`` is called.
 
-        Where this node is an owner without any data of the shard, the listing is empty. Raises ShardUnavailable where
-        it has no replica, Overloaded while too many listings are open, and OSError.
+        The listing is empty if this node owns the shard but has no data for it. Raises ShardUnavailable if this node
+        has no replica, Overloaded if too many listings are open, or OSError.
         """
         store, state = self._storage.require(), self._node.metadata.state
         place = lookups.find_shard(state, shard_id)
@@ -102,7 +101,7 @@ class FileServer:
         return Listing(token, found.entries, found.tombstones, self._clock.last)
 
     async def read(self, token: str, index: int, offset: int) -> AsyncGenerator[bytes, None]:
-        """One file's bytes from ``offset`` in pieces, then its digest. Raises NotFound, RequestError and OSError."""
+        """Yield a file's bytes in chunks from ``offset``, then its digest. Raises NotFound, RequestError or OSError."""
         found = self._open.get(token)
         if found is None or found.closed or not 0 <= index < len(found.entries):
             raise NotFound("the list of files is not held any more; ask for it again")
@@ -118,14 +117,14 @@ class FileServer:
             self._start_lease(token, found)
 
     def size_of(self, token: str, index: int) -> int:
-        """Bytes of a listed file. Raises NotFound."""
+        """Return the size in bytes of a listed file. Raises NotFound."""
         found = self._open.get(token)
         if found is None or not 0 <= index < len(found.entries):
             raise NotFound("the list of files is not held any more; ask for it again")
         return found.entries[index].size_bytes
 
     async def close(self, token: str) -> None:
-        """Release the files of a listing; an unknown token is no error."""
+        """Release the files of a listing. An unknown token is ignored."""
         found = self._open.pop(token, None)
         if found is None:
             return
@@ -135,7 +134,7 @@ class FileServer:
         await asyncio.to_thread(found.held.close)
 
     async def sizes(self, shard_ids: Collection[int]) -> dict[int, int]:
-        """Bytes of each of these shards on this node, or of all. Raises OSError."""
+        """Return the size in bytes of the given local shards, or of all if ``shard_ids`` is empty. Raises OSError."""
         store = self._storage.require()
         wanted = [shard for shard in store.shards() if not shard_ids or shard.shard_id in shard_ids]
         return await asyncio.to_thread(
@@ -149,7 +148,7 @@ class FileServer:
             found.timer = None
 
     def _start_lease(self, token: str, found: _OpenListing) -> None:
-        """Start the lease once nobody reads: a reader that does not return before its end has gone."""
+        """Start the lease timer if no read is in progress, so that the files are released if the reader disappears."""
         if found.readers or found.closed:
             return
         loop = asyncio.get_running_loop()
@@ -163,7 +162,7 @@ class FileServer:
 
 
 def _hold_files(store: Store, key: ShardKey, start_ns: int, end_ns: int) -> _OpenListing:
-    """List and hold the files of a shard; blocks while its rows in memory are written."""
+    """List and pin the files of a shard. Blocks while the head is flushed."""
     with contextlib.ExitStack() as stack:
         listing = stack.enter_context(store.make_replica(key, start_ns, end_ns).files())
         paths = [one.path for one in listing.files]
@@ -177,9 +176,9 @@ def _hold_files(store: Store, key: ShardKey, start_ns: int, end_ns: int) -> _Ope
 
 
 class _FileReader:
-    """Reads a file from its beginning, for the digest, though only the part from an offset is sent; all methods block.
+    """Reads a file from the start to compute its digest, even if only the part after an offset is sent.
 
-    The lock protects the descriptor from being closed under a reader that nobody waits for any more.
+    All methods block. The lock prevents the descriptor from being closed while a cancelled read is still using it.
     """
 
     def __init__(self, path: Path) -> None:
@@ -191,7 +190,7 @@ class _FileReader:
         self._closed = False
 
     def next(self, end: int) -> bytes:
-        """The next piece, at most up to ``end``. Raises OSError."""
+        """Return the next chunk, reading no further than offset ``end``. Raises OSError."""
         with self._lock:
             if self._closed:
                 raise OSError(f"{self._path} is closed")
