@@ -36,12 +36,12 @@ def shortages(state: MetaState, full: Collection[int]) -> Iterator[str]:
                     short.setdefault((zone, needed), []).append(f"{database.name}.{policy.name}")
     for (zone, needed), policies in short.items():
         crowded = [str(node.id) for node in staying if node.zone == zone and node.id in full]
-        remedy = f"make room on data node {', '.join(crowded)}, or " if crowded else ""
+        remedy = f"free disk space on data node {', '.join(crowded)}, or " if crowded else ""
         more = f" and {len(policies) - _MOST_POLICIES} more" if len(policies) > _MOST_POLICIES else ""
         yield (
-            f"zone {zone} has room for replicas on {able[zone]} of its {nodes[zone]} data nodes, and should hold "
-            f"{needed} of each shard of {', '.join(policies[:_MOST_POLICIES])}{more}: they lie together in other "
-            f"zones; {remedy}add a data node there"
+            f"zone {zone} has space for replicas on {able[zone]} of its {nodes[zone]} data nodes, but should hold "
+            f"{needed} of the replicas of each shard of {', '.join(policies[:_MOST_POLICIES])}{more}, so those "
+            f"replicas are concentrated in other zones; {remedy}add a data node to the zone"
         )
 
 
@@ -51,4 +51,6 @@ def nodes_without_zone(state: MetaState) -> list[str]:
     if not found or not zones.are_set(state.data_nodes):
         return []
     named = ", ".join(found)
-    return [f"data node {named} has no [cluster] zone, others have one: their replicas may lie in the same place"]
+    return [
+        (f"data node {named} has no [cluster] zone but other nodes do, so replicas of a shard may be in the same zone")
+    ]

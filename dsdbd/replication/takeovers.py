@@ -65,8 +65,8 @@ class PendingTakeovers:
                     await takeover.finished.wait()
         except TimeoutError:
             raise ShardUnavailable(
-                f"data node {self._node.data_id} has just become an owner of shard {min(pending)}, and does not hold "
-                "yet all that its former owners confirmed; try again"
+                f"data node {self._node.data_id} has just become an owner of shard {min(pending)} and is still "
+                "catching up with the previous owners; retry later"
             ) from None
 
     def finish(self, shard_id: int) -> None:

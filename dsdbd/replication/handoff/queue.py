@@ -99,11 +99,13 @@ class HandoffQueue:
         with self._lock:
             if self.size_bytes + size > self._max_size_bytes:
                 self.lost_shards.update(record.key for record in records)
-                raise QueueFull(f"the writes kept in {self.directory} fill the {self._max_size_bytes} bytes they may")
+                raise QueueFull(
+                    f"the hint queue in {self.directory} has reached its limit of {self._max_size_bytes} bytes"
+                )
             points = any(record.kind is RecordKind.WRITE for record in records)
             if refusal := self._disks.refusal(size, "hh") if points else "":
                 self.lost_shards.update(record.key for record in records)
-                raise DiskFull(f"the writes cannot be kept in {self.directory}: {refusal}")
+                raise DiskFull(f"cannot store hints in {self.directory}: {refusal}")
             if not 0 <= time.time() - self._begun[1] < FILE_AGE_S:
                 # The next record starts a new file.
                 self._log.close()

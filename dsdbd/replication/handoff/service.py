@@ -89,7 +89,7 @@ class HintedHandoff:
         self._lost_count = 0
         self._changed = asyncio.Event()
         self._threads = ThreadPoolExecutor(1, thread_name_prefix="dsdb-handoff")
-        self._held = ByteBudget(limits.MAX_HANDOFF_BYTES_HELD, "writes on their way to its handoff queues")
+        self._held = ByteBudget(limits.MAX_HANDOFF_BYTES_HELD, "writes waiting to be appended to hint queues")
         self._held.fit_into(node.memory, Share.REQUESTS)
         self.counters = dict.fromkeys(_COUNTED, 0)
         self.is_open = False
@@ -141,7 +141,7 @@ class HintedHandoff:
         except (Unavailable, OSError) as error:
             self.note_lost_hints(owner, [key])
             if isinstance(error, OSError):
-                raise Unavailable(f"the write could not be kept for data node {owner}: {error.strerror}") from error
+                raise Unavailable(f"cannot store a hint for data node {owner}: {error.strerror}") from error
             raise
         self.counters["kept"] += 1
         self._changed.set()
@@ -237,11 +237,27 @@ class HintedHandoff:
         for owner, target in sorted(self._targets.items()):
             if not target.queue.empty:
                 size = target.queue.size_bytes
-                found.append((owner, f"{size} bytes of writes are kept for data node {owner} until it is back"))
+                found.append(
+                    (
+                        owner,
+                        (
+                            f"{size} bytes of hints are queued for data node {owner} and will be delivered when it is "
+                            "available"
+                        ),
+                    )
+                )
         for owner, keys in sorted(self._lost_hints.items()):
             if keys:
                 shards = ", ".join(str(key.shard_id) for key in sorted(keys, key=_number)[:10])
-                found.append((owner, f"data node {owner} lacks points that nobody keeps for it, of shards {shards}"))
+                found.append(
+                    (
+                        owner,
+                        (
+                            f"data node {owner} is missing writes for shards {shards} that no hints cover; anti-entropy "
+                            "will repair them"
+                        ),
+                    )
+                )
         paused = self._node.paused_nodes()
         return [Check("handoff", NOTICE if owner in paused else WARN, message) for owner, message in found]
 

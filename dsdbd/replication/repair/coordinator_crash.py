@@ -280,7 +280,7 @@ class CrashedCoordinators:
 
     async def _ask(self, node_id: int, ago_s: float) -> RecentWritesAnswer:
         peer = lookups.data_node(self._node.metadata.state, node_id)
-        assert peer is not None, "its number is from the metadata"
+        assert peer is not None, "the node ID comes from the metadata"
         body = encode(RecentWritesRequest(self._node.data_id or 0, ago_s))
         async with asyncio.timeout(_ASK_TIMEOUT_S):
             # Reads wait for this response, so the request must not queue behind shard transfers.

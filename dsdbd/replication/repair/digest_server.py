@@ -146,7 +146,7 @@ class DigestServer:
         try:
             return await self._submit(threads, partial(_content, replica, part))
         except (OSError, CorruptData) as error:
-            raise ShardUnavailable(f"shard {place.shard.id} of this node cannot be read: {error}") from error
+            raise ShardUnavailable(f"cannot read the local replica of shard {place.shard.id}: {error}") from error
 
     async def totals(self, place: ShardPlace, below: int) -> ReplicaTotals:
         """Return the local replica's totals, from the cache if the replica is unchanged. Raises ShardUnavailable.
@@ -262,7 +262,9 @@ class DigestServer:
         await reach_index(self._node, metadata_index, _METADATA_TIMEOUT_S)
         place = self._node.shards.get(shard_id)
         if place is None:
-            raise ShardUnavailable(f"shard {shard_id} is not in the metadata of this node: it was dropped, or is new")
+            raise ShardUnavailable(
+                f"shard {shard_id} is not in this node's metadata: it was either dropped or created very recently"
+            )
         # The requester may count this replica towards a majority.
         await self._takeovers.wait_for([place], _METADATA_TIMEOUT_S)
         return place

@@ -187,6 +187,7 @@ def decode_digest_request(body: bytes, kind: type[_DigestRequest]) -> _DigestReq
     request = decode_request(body, kind)
     if request.format != DIGEST_FORMAT:
         raise RequestError(
-            f"digests of format {request.format} cannot be compared with {DIGEST_FORMAT}; run equal versions"
+            f"cannot compare digests of format {request.format} with format {DIGEST_FORMAT}; run the same version "
+            "on all nodes"
         )
     return request

@@ -133,7 +133,7 @@ class Puller:
                 return Pulled(equal=True, shared_tombstones=shared_tombstones, took_s=took_s)
             await self._pull_grids(place, from_node, part, own, answer, progress)
             return Pulled(equal=False, shared_tombstones=_shared_tombstones(own.tombstones, theirs, 0), took_s=took_s)
-        raise ShardUnavailable(f"the deletions of shard {place.shard.id} change faster than they are taken over")
+        raise ShardUnavailable(f"the tombstones of shard {place.shard.id} are changing faster than they can be pulled")
 
     async def _ask(
         self, place: ShardPlace, from_node: int, part: Range, own: ReplicaContent, after: str
@@ -298,7 +298,7 @@ def _missing_rows(replica: Replica, body: bytes) -> Batch | None:
     try:
         found = [missing for points in decode_batch(body).points if (missing := replica.missing(points)) is not None]
     except (OSError, CorruptData) as error:
-        raise ShardUnavailable(f"shard {replica.shard.shard_id} of this node cannot be read: {error}") from error
+        raise ShardUnavailable(f"cannot read the local replica of shard {replica.shard.shard_id}: {error}") from error
     found = [points for points in found if len(points)]
     if not found:
         return None
@@ -323,7 +323,7 @@ async def frames(pieces: AsyncIterator[bytes], peer: str) -> AsyncGenerator[byte
                 break
             size = int.from_bytes(buffer[at + 1 : at + 5], "little")
             if kind not in (FRAME_ROWS, FRAME_ERROR) or size > _MAX_FRAME_BYTES:
-                raise ShardUnavailable(f"{peer} sends rows that cannot be understood; run equal versions")
+                raise ShardUnavailable(f"{peer} sent an invalid repair frame; run the same version on all nodes")
             if at + 5 + size > len(buffer):
                 break
             body = bytes(buffer[at + 5 : at + 5 + size])
@@ -332,7 +332,7 @@ async def frames(pieces: AsyncIterator[bytes], peer: str) -> AsyncGenerator[byte
                 raise _remote_error(body, peer)
             yield body
         del buffer[:at]
-    raise ShardUnavailable(f"{peer} ended in the middle of its rows")
+    raise ShardUnavailable(f"the stream of rows from {peer} ended unexpectedly")
 
 
 def _remote_error(body: bytes, peer: str) -> DSDBError:

@@ -36,7 +36,10 @@ class QuarantineCheck:
         self._repaired = {one.path for one in files if one.path in self._repaired or self._is_repaired(one.shard_id)}
         for one in files:
             if one.path in self._repaired:
-                message = f"the corrupt file {one.path} was quarantined, and repair has restored the other owners' rows"
+                message = (
+                    f"the corrupt file {one.path} was quarantined, and repair has restored its rows from the "
+                    "other owners"
+                )
                 yield Check("storage", NOTICE, message)
             else:
                 yield Check("storage", WARN, str(one))

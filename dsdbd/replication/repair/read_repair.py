@@ -123,7 +123,10 @@ class ReadRepair:
             await asyncio.gather(*pulls, return_exceptions=True)
         if done_count < needed:
             raise ShardUnavailable(
-                f"{done_count + 1} of {len(owners)} owners of shard {place.shard.id} answer, {needed + 1} are needed: "
+                (
+                    f"only {done_count + 1} of {len(owners)} owners of shard {place.shard.id} responded, but "
+                    f"{needed + 1} are required: "
+                )
                 + "; ".join(reasons)
             )
         self._counters["completed"] += 1

@@ -88,8 +88,8 @@ def too_few_compared(shard: Shard, compared: Collection[int], down: Collection[i
     """Return a message for the operator that explains why a new replica cannot become an owner yet."""
     had = len({*compared} & {*shard.owners})
     unreachable = ", ".join(str(owner) for owner in sorted(shard.owners) if owner in down and owner not in compared)
-    return f"shard {shard.id} was compared with {had} of its {len(shard.owners)} owners, {needed} are needed" + (
-        f"; data nodes that do not answer: {unreachable}; start them, or remove them from the cluster"
+    return f"shard {shard.id} was compared with {had} of its {len(shard.owners)} owners, but {needed} are required" + (
+        f"; data nodes that are unreachable: {unreachable}; start them, or remove them from the cluster"
         if unreachable
         else ""
     )

@@ -101,7 +101,9 @@ async def fetch(
         _ = loop.run_in_executor(None, copy.close)
     if not whole:
         await asyncio.to_thread(target.unlink, missing_ok=True)
-        raise CorruptData(f"{entry.name} of measurement {entry.measurement!r} did not arrive as {address} has it")
+        raise CorruptData(
+            f"checksum mismatch in {entry.name} of measurement {entry.measurement!r} received from {address}"
+        )
     return copy.digest()
 
 

@@ -80,13 +80,15 @@ class FileServer:
         store, state = self._storage.require(), self._node.metadata.state
         place = lookups.find_shard(state, shard_id)
         if place is None:
-            raise ShardUnavailable(f"shard {shard_id} is not in the metadata of this node: it was dropped, or is new")
+            raise ShardUnavailable(
+                f"shard {shard_id} is not in this node's metadata: it was either dropped or created very recently"
+            )
         if store.shard(shard_id) is None:
             if self._node.data_id not in place.shard.owners:
-                raise ShardUnavailable(f"this node holds no copy of shard {shard_id}")
+                raise ShardUnavailable(f"this node has no replica of shard {shard_id}")
             return Listing("", (), encode_tombstones(()))
         if len(self._open) + self._opening >= limits.MAX_FILE_LISTINGS:
-            raise Overloaded(f"{limits.MAX_FILE_LISTINGS} copies of shards are made from this node; try again later")
+            raise Overloaded(f"{limits.MAX_FILE_LISTINGS} shards are already being copied from this node; retry later")
         key = key_of(place)
         self._opening += 1
         try:
@@ -104,10 +106,10 @@ class FileServer:
         """Yield a file's bytes in chunks from ``offset``, then its digest. Raises NotFound, RequestError or OSError."""
         found = self._open.get(token)
         if found is None or found.closed or not 0 <= index < len(found.entries):
-            raise NotFound("the list of files is not held any more; ask for it again")
+            raise NotFound("the file listing has expired or was closed; request a new listing")
         size = found.entries[index].size_bytes
         if not 0 <= offset <= size:
-            raise RequestError(f"offset {offset} lies outside the file of {size} bytes")
+            raise RequestError(f"offset {offset} is out of range for a file of {size} bytes")
         self._stop_lease(found)
         try:
             async for piece in file_pieces(found.paths[index], size, offset, self._reading):
@@ -120,7 +122,7 @@ class FileServer:
         """Return the size in bytes of a listed file. Raises NotFound."""
         found = self._open.get(token)
         if found is None or not 0 <= index < len(found.entries):
-            raise NotFound("the list of files is not held any more; ask for it again")
+            raise NotFound("the file listing has expired or was closed; request a new listing")
         return found.entries[index].size_bytes
 
     async def close(self, token: str) -> None:
