@@ -97,7 +97,7 @@ class _Client:
     slowest_s: float = 0.0
 
     def tick(self, tick: int) -> None:
-        """Write the points of one second."""
+        """Write the points for one second of the benchmark."""
         generation, rate, churn = tick // _GENERATION_TICKS, self.options.rate, self.options.churn
         while self.live and self.live[0][0] <= tick - _LIFETIME_TICKS:
             self.live.popleft()

@@ -67,7 +67,7 @@ def all_labels(targets: int) -> Iterator[dict[str, str]]:
 
 
 def bodies(series: Sequence[bytes], values: list[float], scrape: int, samples: int) -> Iterator[bytes]:
-    """Yield the request bodies for one scrape. Some of the ``values`` increase, and a tenth of them remain 0."""
+    """Yield the request bodies for one scrape, updating the counters in ``values``."""
     choose = random.Random(scrape)
     for start in range(0, len(series), samples):
         written = []

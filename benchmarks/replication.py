@@ -278,7 +278,7 @@ def measure_owner(root: Path, options: argparse.Namespace) -> None:
 
 
 def measure_copy(root: Path, options: argparse.Namespace) -> None:
-    """Measure the replacement of one of three nodes by a new one during writes."""
+    """Measure how long it takes to replace one of three nodes during writes."""
     cluster = Cluster(root / "copy")
     try:
         nodes = cluster.grow(3, settings={"transfer": ['max-throughput = "0"']} if options.unlimited else {})

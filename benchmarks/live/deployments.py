@@ -96,7 +96,7 @@ class Deployment:
         return cls(layout, root, host)
 
     def _configure_daemons(self) -> None:
-        """Give the DSDB nodes the ports that their metadata records, and the settings of the layout."""
+        """Configure the DSDB nodes with the ports recorded in their metadata and with the layout's settings."""
         if self._is_loading:
             self._ports_path.write_text(json.dumps([(node.http_port, node.meta_port) for node in self._daemons]))
         for index, (http_port, meta_port) in enumerate(json.loads(self._ports_path.read_text())):

@@ -144,7 +144,7 @@ class Traffic:
                 await asyncio.to_thread(self._checked_body, REPORT, response)
 
     async def _write_on_schedule(self, index: int, bodies: Sequence[bytes]) -> None:
-        """Send this connection's share of the bodies. The latency of a delayed body counts from when it was due."""
+        """Send this connection's share of the bodies on schedule. A late body's latency includes its queueing time."""
         with self._connect(index) as client:
             for position in range(index, len(bodies), WRITERS):
                 due_s = position / BODIES_PER_S

@@ -70,7 +70,7 @@ class _Commands:
         return load_one_by_one(where, requests, connections).figures()
 
     def start_load(self, name: str, target: dict[str, Any], connections: int, rate: float) -> dict[str, Any]:
-        """Send bodies at ``rate`` rows a second, again and again with later times, until ``stop_load``."""
+        """Send bodies at ``rate`` rows per second, repeating them with later timestamps until ``stop_load``."""
         workload = self._workloads[name]
         bodies = endless(self._bodies[name], workload.end_ns - workload.start_ns)
         self._load = Load(Target(**target), bodies, connections, rate)

@@ -81,7 +81,7 @@ class LineFile:
             self._enter(self._policy, self._policy.shard_duration_ns)
 
     def _enter(self, policy: Policy, shard_duration_ns: int) -> None:
-        """Write the headings for the following points, if they differ from the current ones."""
+        """Write the context headings for the following points if the retention policy or shard duration has changed."""
         headings = ""
         if policy is not self._policy:
             self.finish()

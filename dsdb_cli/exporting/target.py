@@ -21,11 +21,11 @@ class Target(Protocol):
     takes_parts: bool
 
     def begin(self, catalog: Catalog) -> None:
-        """Write everything that precedes the points."""
+        """Write everything that precedes the points, such as DDL statements."""
         ...
 
     def finish(self) -> None:
-        """Write everything that follows the points."""
+        """Write everything that follows the points, such as manifests."""
         ...
 
     def write(

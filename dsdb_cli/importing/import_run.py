@@ -83,7 +83,7 @@ class _Run:
         return is_verified and not progress.rejected and not progress.errors
 
     def _check_resume(self, start: Progress) -> Progress:
-        """Return the saved progress if the cluster still has the points that it counts; otherwise start over."""
+        """Return the saved progress if the cluster still has the points imported so far, or otherwise a fresh start."""
         if not start.position or not start.accepted:
             return Progress(started_ns=start.started_ns)
         rows = counted(start.accepted, "row")

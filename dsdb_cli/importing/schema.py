@@ -35,7 +35,7 @@ class ShardGroup(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """A retention policy; a duration of 0 keeps points indefinitely. ``groups`` are sorted by their IDs."""
+    """A retention policy of the source. A duration of 0 means infinite retention. ``groups`` is sorted by ID."""
 
     name: str
     duration_ns: int = 0

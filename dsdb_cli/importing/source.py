@@ -78,10 +78,10 @@ class Note:
 
 @dataclass(frozen=True, slots=True)
 class Mistake:
-    """Input that is rejected, with its location, such as ``house.csv:17``, and the cause in one sentence.
+    """An error about rejected input, with its location (such as ``house.csv:17``) and its cause.
 
-    ``rows`` is the number of rows that are rejected; it is 0 if that is unknown or the error is not about rows.
-    ``text`` is the input.
+    ``rows`` is the number of rejected rows, or 0 if that is unknown or the error is not about rows. ``text`` is the
+    rejected input.
     """
 
     place: str

@@ -59,7 +59,7 @@ class Comparison:
         return bool(self.source.error or self.cluster.error or self.missing or self.has_other_values or not has_types)
 
     def differences(self) -> Iterator[str]:
-        """Yield a description of each difference."""
+        """Yield a description of each difference between the source and the cluster."""
         if self.source.error or self.cluster.error:
             side = "source" if self.source.error else "cluster"
             yield f"not verified, because the {side} could not be counted: {self.source.error or self.cluster.error}"

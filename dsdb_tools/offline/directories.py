@@ -86,7 +86,7 @@ def _data_directory(path: Path, depth: int) -> Path:
 
 
 def _data_of(wal: Path, findings: Findings) -> Path:
-    """Return the data directory of a WAL directory, or a path that does not exist if it is lost."""
+    """Return the data directory that belongs to a WAL directory, or a nonexistent path if it cannot be found."""
     found = _sibling(wal, _read_mark(wal), Kind.WAL, Kind.DATA)
     if found is None:
         findings.problem(

@@ -66,7 +66,7 @@ class Importer:
         self.has_written = False
 
     def run(self, shards: Sequence[SourceShard]) -> None:
-        """Import the shards. Raises ShellError, CorruptData, OSError; rows that were stored before remain."""
+        """Import the shards. Raises ShellError, CorruptData or OSError; rows that are already stored remain stored."""
         newest: dict[Path, int] = {}
         by_database: dict[str, list[SourceShard]] = {}
         for shard in shards:

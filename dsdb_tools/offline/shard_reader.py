@@ -43,13 +43,12 @@ class CorruptSegments(CorruptData):
 
 @dataclass
 class ShardReader:
-    """One replica of a shard.
+    """Reads one replica of a shard from the files of a stopped node.
 
     Attributes:
         directory: The shard's directory. It does not exist if all rows are still in the WAL.
         replicas: The other replicas of the shard in this import. Their tombstones also apply to this replica.
         newest_version: The highest version of a row or tombstone that was read so far.
-
     """
 
     key: ShardKey
@@ -68,9 +67,10 @@ class ShardReader:
             return ()
 
     def rows(self, min_ns: int, max_ns: int) -> Iterator[Points]:
-        """Yield the rows between inclusive timestamps with their versions, without deleted and overwritten values.
+        """Yield the live rows from ``min_ns`` to ``max_ns`` inclusive, with their versions.
 
-        Raises CorruptSegments, after which the rows that were yielded do not count and the call can be repeated.
+        Deleted and overwritten values are omitted. If CorruptSegments is raised, discard the rows yielded so far and
+        repeat the call.
         """
         with tempfile.TemporaryDirectory(prefix="dsdb-import-") as scratch:
             root, problems = Path(scratch), list[str]()

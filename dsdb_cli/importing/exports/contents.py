@@ -19,10 +19,11 @@ _LEVELS_BELOW_MANIFEST = 4
 
 @dataclass(slots=True)
 class Contents:
-    """The contents of an input.
+    """The retention policies and files that were found in an export.
 
-    ``policies`` has the selected retention policies by database and name. ``defaults`` has each database's default
-    retention policy, if it is known, even if it is not selected. ``problems`` lists skipped and missing data.
+    ``policies`` contains the selected retention policies by database and name. ``defaults`` contains the default
+    retention policy of each database if it is known, even if it is not selected. ``problems`` lists skipped and missing
+    data.
     """
 
     policies: dict[str, dict[str, ExportedPolicy]] = field(default_factory=dict)

@@ -1,4 +1,4 @@
-"""One Parquet or CSV file of an export."""
+"""Describes one Parquet or CSV file of an export, independently of its format."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dsdb_cli.importing.exports.manifest import ExportedColumn, ExportedPolicy
 from dsdbd.model.columns import Int64s
 
 Batch = tuple[Int64s, Sequence[Any]]
-"""Timestamps in nanoseconds, and an Arrow array for each column."""
+"""A batch of exported rows: timestamps in nanoseconds, and an Arrow array for each column."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -69,7 +69,7 @@ class Manifest(msgspec.Struct, frozen=True):
 
 
 def read_manifest(path: Path) -> Manifest:
-    """Read a manifest. Raises SourceError."""
+    """Read the manifest of an exported database. Raise SourceError if it is unreadable or corrupt."""
     try:
         return json_decoder(Manifest).decode(path.read_bytes())
     except OSError as error:

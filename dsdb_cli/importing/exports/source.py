@@ -30,7 +30,7 @@ def recognise(found: Input) -> bool:
 
 
 def open_source(found: Input, options: SourceOptions) -> ExportSource:
-    """Return the source for a file or directory."""
+    """Return the source for an exported file or directory."""
     assert found.path is not None
     path = found.path.resolve()
     return ExportSource(path, read_contents(path, is_parquet=found.raw.startswith(_PARQUET_MAGIC)), options)
@@ -86,7 +86,7 @@ class ExportSource:
         return options.database or database, options.retention_policy or policy, options.measurement or measurement
 
     def _statements(self, database: str) -> Iterator[str]:
-        """Yield the statements for a database. The first one creates it, with its default retention policy."""
+        """Yield the statements that create a database and its retention policies, starting with the default."""
         policies = sorted(self._contents.policies[database].values(), key=lambda policy: not policy.is_default)
         if self._options.database:
             # Points that are imported into another database do not expire, and the cluster chooses their replication.

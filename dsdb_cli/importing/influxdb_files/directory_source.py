@@ -51,7 +51,7 @@ def recognise(found: Input) -> bool:
 
 
 def open_source(found: Input, options: SourceOptions) -> DirectorySource:
-    """Return the source for a directory that was recognised."""
+    """Return the source for an InfluxDB data directory or backup directory."""
     assert found.path is not None
     return DirectorySource(found.path, options, time.time_ns())
 
@@ -90,7 +90,7 @@ class _Position(NamedTuple):
 
 
 class _Selection:
-    """The part of a directory that the command line selects. Each instance lists the directory again."""
+    """The shards and metadata of an InfluxDB directory that the options select. Each instance lists the files again."""
 
     def __init__(self, path: Path, options: SourceOptions) -> None:
         files = _find(path)
@@ -180,11 +180,11 @@ class DirectorySource:
         yield from self._final_notes()
 
     def totals(self) -> Iterator[Total]:
-        """List the directory again, and return the totals of what it holds.
+        """List the directory again, and return the totals of each measurement in it.
 
-        Decoding everything twice would make an import a third slower. So the totals of the copy are used for a
-        retention policy if the copy read exactly the shards that are listed now, and every measurement, field and
-        type in their indexes. Any other retention policy is read again.
+        Decoding everything twice would make an import a third slower. The totals collected during the copy are
+        therefore reused for a retention policy if the copy read exactly the shards that are listed now, including every
+        measurement, field and type in their indexes. Any other retention policy is read again.
         """
         selection = _Selection(self._path, self._options)
         listed = {shard: shard.size_bytes for shard in selection.shards}
@@ -283,4 +283,4 @@ class DirectorySource:
 
 
 def _ignore(_file: str, _offset: int, _cause: str) -> None:
-    """Do not report a corrupt file, because the copy reports it."""
+    """Ignore a corrupt file, which the copy has already reported."""

@@ -90,11 +90,11 @@ class _Coverage:
         return found
 
     def successor(self, older: _File) -> _File | None:
-        """Return the only file that can be a later version of an older file."""
+        """Return the only file of this archive that can have replaced an older file, or None."""
         return next((file for file in self.files if file.order >= older.order), None)
 
     def trimmed_keys(self, older: Sequence[_File]) -> set[bytes]:
-        """Return the keys whose first values were deleted.
+        """Return the keys whose earliest values were deleted since the older files were backed up.
 
         ``-start`` omits whole blocks, so it cannot make a key start inside its first block, unless that block is full.
         """
@@ -168,7 +168,7 @@ def reconstruct(archives: Sequence[Archive], opened: ExitStack, report: Report) 
 def _still_needed(
     files: list[_File], successor: _File, newer: _Coverage, archive: Archive, history: History
 ) -> list[_File]:
-    """Return the older files that a file of a newer archive does not replace, and hide the parts that it replaces."""
+    """Return the older files that are still needed given a newer archive, and mark their replaced parts as deleted."""
     may_be_filtered = successor.version[1] >= archive.started_s
     if files[-1].order == successor.order:
         if may_be_filtered:

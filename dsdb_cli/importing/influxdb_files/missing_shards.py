@@ -47,7 +47,10 @@ def shard_list(numbers: Iterable[int]) -> str:
 
 
 def _are_precreated(policy: Policy, found: Collection[int]) -> bool:
-    """Return whether each shard group without files directly follows an older group, after all groups with files."""
+    """Return True if the shard groups without files appear to have been precreated.
+
+    Each such group must directly follow an older group, and must come after all groups that have files.
+    """
     ends_ns = {group.end_ns: group.id for group in reversed(policy.groups)}
     written = [group for group in policy.groups if all(number in found for number in group.shard_ids)]
     last_ns = max((group.start_ns for group in written), default=0)

@@ -41,7 +41,7 @@ class KeyFile:
         self.close()
 
     def close(self) -> None:
-        """Delete the temporary file."""
+        """Close the temporary file, which deletes it."""
         if self._file is not None:
             self._file.close()
 

@@ -19,7 +19,7 @@ class Outcome:
 
     @staticmethod
     def of(progress: Progress, count: Count) -> Outcome:
-        """Combine the responses to the writes with the result of querying the cluster."""
+        """Compute the outcome from the write responses and the number of points found in the cluster."""
         # The ledger also has the well-formed points that the cluster rejected.
         missing = min(progress.accepted, max(0, count.sent - count.found - progress.rejected_points))
         stored = min(count.found, progress.accepted - missing)
@@ -27,7 +27,10 @@ class Outcome:
 
 
 def summary(progress: Progress, outcome: Outcome | None, verb: str = "stored") -> str:
-    """Return the number of rows read and its breakdown. Without ``outcome``, the accepted rows are not broken down."""
+    """Return a summary of the rows that were read, stored, rejected and skipped.
+
+    Without ``outcome``, the accepted rows are not broken down further.
+    """
     parts = [f"{counted(outcome.stored if outcome else progress.accepted, 'point')} {verb}"]
     parts.append(f"{progress.rejected:,} rejected")
     if outcome is not None:

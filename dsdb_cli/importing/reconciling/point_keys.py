@@ -14,7 +14,7 @@ Keys = npt.NDArray[np.uint64]
 
 
 def hashes(values: Iterable[Hashable]) -> Keys:
-    """Return the hash of each value."""
+    """Return an evenly distributed 64-bit hash of each value."""
     return scramble(np.fromiter(map(hash, values), np.int64))
 
 
@@ -29,6 +29,6 @@ def scramble(numbers: npt.NDArray[Any]) -> Keys:
 
 
 def point_keys(target: Hashable, series: Sequence[bytes], series_index: Int32s, time_ns: Int64s) -> Keys:
-    """Return the key of each point. ``target`` identifies the database and retention policy."""
+    """Return the 64-bit key of each point. ``target`` identifies the database and retention policy."""
     keys: Keys = hashes((target, key) for key in series)[series_index] ^ scramble(time_ns)
     return keys

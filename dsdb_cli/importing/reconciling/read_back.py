@@ -82,7 +82,7 @@ def read_keys(client: Client, extent: Extent, receive: Callable[[Keys], None]) -
 
 
 def statements(extent: Extent) -> Iterator[str]:
-    """Yield statements that together return every point of the extent."""
+    """Yield SELECT statements that together return every stored point in the extent of an import."""
     measurements: dict[tuple[Field, ...], list[str]] = defaultdict(list)
     for measurement, fields in extent.fields.items():
         complete = sorted(extent.complete[measurement], key=lambda one: (one[1] is FieldType.STRING, one[0]))
@@ -109,7 +109,7 @@ def _selections(fields: set[Field]) -> Iterator[tuple[Field, ...]]:
 
 
 def _tag_filters(series: set[bytes] | None) -> Iterator[str]:
-    """Yield conditions that all the series satisfy, so that a file with one sensor does not read all other sensors."""
+    """Yield tag conditions that match all imported series, so that verification does not read unrelated series."""
     tags = [dict(parse_key(key).tags) for key in series or ()]
     for key in tags[0] if tags else ():
         values = sorted({own.get(key, "") for own in tags})

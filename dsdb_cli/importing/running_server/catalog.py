@@ -48,7 +48,7 @@ def read_databases(server: Server) -> list[Database]:
 
 
 def read_users(server: Server) -> list[User]:
-    """Return the users with their privileges."""
+    """Return the users of the source server with their privileges."""
     users = []
     for _, row in server.show("SHOW USERS"):
         grants = server.show(f"SHOW GRANTS FOR {quote_identifier(row['user'])}")

@@ -118,7 +118,7 @@ class Server:
                 client.close()
                 raise BadAnswer(f"{self.url} returns a response that is not a query result: {error}") from error
             except BaseException:
-                client.close()  # the rest of the response would be read as the next one
+                client.close()  # otherwise the unread data would be taken for the next response
                 raise
 
     def _recode(self, text: str) -> None:

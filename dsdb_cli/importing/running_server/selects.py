@@ -113,7 +113,8 @@ def run_selects(server: Server, selects: Sequence[Select], cuts_ns: Sequence[int
                     yield Chunk(select, series)
         if not error:
             continue
-        # InfluxDB does not reliably report which statement failed: it is the last one with a result, or the next one.
+        # InfluxDB does not reliably report which statement failed. It is either the last statement that returned a
+        # result or its successor.
         select = request[last]
         if len(request) > 1:
             following = [[select], request[last + 1 : last + 2], request[last + 2 :]]
@@ -121,7 +122,7 @@ def run_selects(server: Server, selects: Sequence[Select], cuts_ns: Sequence[int
             following = [[half] for half in _halves(server, select, error, cuts_ns)]
         yield Failure(select, "" if following else error)
         requests.extendleft(reversed(following))
-        # Give up on the other parts of a failed statement, because there is no bound on how many of them would fail.
+        # Skip the other parts of a failed statement, because any number of them could fail in the same way.
         while not following and requests and len(requests[0]) == 1 and requests[0][0].subject == select.subject:
             requests.popleft()
 

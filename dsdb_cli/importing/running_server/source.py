@@ -46,7 +46,7 @@ _CLOCK_MARGIN_NS = 60_000_000_000
 
 @dataclass(frozen=True, slots=True)
 class _Content:
-    """A retention policy to copy, with its measurements."""
+    """A retention policy to copy, with its database and its measurements."""
 
     database: str
     policy: Policy
@@ -243,7 +243,7 @@ class RunningServer:
     def _stage(
         self, content: _Content, reader: PolicyReader, stage: Stage, start: _Position, share: float, done: Done | None
     ) -> Iterator[Points | Mistake]:
-        """Yield the points of a stage, which has about ``share`` of the values of its retention policy."""
+        """Yield the points of one stage. ``share`` estimates its fraction of the values in the retention policy."""
         requests: list[Request] = []
 
         def planned() -> Iterator[Request]:

@@ -67,7 +67,7 @@ class Rows:
         return found
 
     def points(self) -> Points:
-        """Return the rows as points."""
+        """Convert the rows to columnar points."""
         points = points_of(self.measurement, self.tags, self.times, self.fields)
         return Points(self.measurement, points.series, points.series_index, points.time_ns, points.fields)
 

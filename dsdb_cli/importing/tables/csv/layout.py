@@ -158,18 +158,17 @@ def _rows(text: str, delimiter: str) -> Iterator[_Row]:
 
 @dataclass(frozen=True, slots=True)
 class _Body:
-    """What the data rows have in common, judging by the last examined rows.
+    """The common properties of the data rows of a CSV file, based on the last rows that were examined.
 
     Attributes:
         width: The most common number of cells.
         filled_width: The most common number of cells, not counting empty cells at the end.
-        key: The first column that has times or, failing that, numbers.
-        pattern: What the cells of the key column match.
-        evenness: The share of rows that have ``width`` cells.
-        numeric_share: The share of cells that are numbers or times.
+        key: The first column that has timestamps or, failing that, numbers.
+        pattern: The pattern that the cells of the key column match.
+        evenness: The fraction of rows that have ``width`` cells.
+        numeric_share: The fraction of cells that are numbers or timestamps.
         is_clean: Whether the cells are free of semicolons and tabs.
-        has_decimal_points: Whether a number has a decimal point.
-
+        has_decimal_points: Whether any number has a decimal point.
     """
 
     width: int
@@ -212,7 +211,11 @@ class _Body:
         return len(cells) > max(1, self.key) and bool(self.pattern.match(cells[self.key])) and not is_comment
 
     def rate(self, layout: Layout) -> tuple[float, ...]:
-        """Rate a delimiter. A wrong one can split the rows evenly, as a decimal comma does, but rarely the header."""
+        """Score a candidate delimiter.
+
+        A wrong delimiter, such as a decimal comma, can split the data rows evenly, but rarely splits the header the
+        same way.
+        """
         names = layout.names if layout.header_line else ()
         has_header, is_explicit = min(len(names), self.width) > 1, layout.delimiter != " "
         has_time_name = has_header and any(map(is_time_name, names))
@@ -254,7 +257,7 @@ class _Body:
         return (*names, *[""] * (self.filled_width - len(names))) if is_split_safely else names
 
     def _subheaders(self, rows: Sequence[_Row]) -> Iterator[_Row]:
-        """Yield the leading rows that have neither a time nor numbers."""
+        """Yield the subheader rows, which are the leading rows that have neither a timestamp nor numbers."""
         for row in rows:
             values = [cell for cell in row.cells if is_value(cell)]
             # A unit can be the number 1, but most cells of a data row are values.
@@ -295,7 +298,7 @@ class _Body:
         return any(rating and rating.is_titled and rating.has_no_times for rating in ratings)
 
     def _rate_header(self, row: _Row) -> _Rating | None:
-        """Rate a row as the header; None if it cannot be the header."""
+        """Score a row as a candidate for the header. Return None if it cannot be the header."""
         names = header_names(row.cells)
         filled = [name for name in names if name]
         words = [name for name in filled if not is_value(name)]

@@ -38,17 +38,16 @@ _has_digit = re.compile(r"\d").search
 
 @dataclass(frozen=True, slots=True)
 class Block:
-    """Rows that have the same header.
+    """A block of CSV rows that share the same header.
 
     Attributes:
-        names: The names in the header.
+        names: The column names in the header.
         header_line: The line on which this header first occurs.
-        columns: One array of trimmed strings for each name.
+        columns: One array of trimmed strings for each column.
         lines: The line on which each row starts.
-        short_rows: How many of the rows had fewer cells than the header.
-        unmatched_lines: The lines of further rows, which are omitted because their cells do not match the header.
-        share: The part of the file that has been read.
-
+        short_rows: The number of rows that had fewer cells than the header.
+        unmatched_lines: The lines of rows that are omitted because their cells do not match the header.
+        share: The fraction of the file that has been read.
     """
 
     names: tuple[str, ...]
@@ -140,7 +139,7 @@ class _Scan:
         self._share = 0.0
 
     def blocks(self, *, use_arrow: bool) -> Iterator[Block]:
-        """Yield the blocks of all chunks."""
+        """Parse the file and yield its rows in blocks."""
         for chunk, share in self._chunks:
             self._share = share
             if self._line < self._skipped_lines:

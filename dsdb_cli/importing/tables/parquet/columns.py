@@ -128,7 +128,7 @@ class ParquetColumns:
         return _field_type(kind) in ("binary", "float") or kind == pa.uint64() or bool(self._wanted(name))
 
     def examine(self, batch: Any) -> None:
-        """Examine a batch that has the ``examined`` columns. Raises SourceError if -types cannot be applied."""
+        """Collect evidence about the column types from a batch. Raise SourceError if -types cannot be applied."""
         self._rows += len(batch)
         if self._strings is not None:
             self._strings.add(self._time_cells(batch))

@@ -38,7 +38,7 @@ def open_source(found: Input, options: SourceOptions) -> TableSource:
 
 
 class ParquetTable:
-    """All Parquet files of one source. The files may have different columns."""
+    """A table that consists of all Parquet files of one source. The files may have different columns."""
 
     def __init__(self, root: Path, options: SourceOptions) -> None:
         self._root = root

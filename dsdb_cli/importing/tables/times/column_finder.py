@@ -49,7 +49,7 @@ class TimeColumnFinder:
         self._rows = len(sample[0])
 
     def given(self, positions: Sequence[int], *, has_format: bool) -> TimeColumns:
-        """Assign roles to the columns that -time lists."""
+        """Assign a role, such as date or time of day, to each column that -time lists."""
         if has_format or len(positions) == 1:
             return TimeColumns(tuple((position, "text") for position in positions))
         first, *others = positions
@@ -167,7 +167,7 @@ class TimeColumnFinder:
         return integers(pc.replace_substring_regex(cells.filter(pa.array(matches(cells, _SMALL_INTEGER))), r"\..*", ""))
 
     def _date_parts(self) -> list[tuple[int, str]]:
-        """Return separate columns for the year and the month, day or quarter."""
+        """Return the columns that contain the year and the month, day or quarter as separate values."""
         year = self._part("year", {})
         month = self._part("month", dict(year)) if year else []
         day = self._part("day", dict(year + month)) if month else []
@@ -206,7 +206,7 @@ class TimeColumnFinder:
         return parts
 
     def _numeric_clock(self, position: int, *, is_given: bool = False) -> str:
-        """Return the role of a column that has the time of day as a number, or an empty string."""
+        """Return the format of a numeric time-of-day column (``hhmm``, ``hhmmss`` or ``hour``), or an empty string."""
         if self._share(position, r"^\d{1,6}(?:\.\d+)?$") < 0.9:
             return ""
         if self._share(position, r"^(?:(?:[01]?\d|2[0-4])[0-5]\d[0-5]\d(?:\.\d+)?|\d{0,2}[0-5]?\d)$") > 0.99:

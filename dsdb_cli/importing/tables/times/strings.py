@@ -134,7 +134,7 @@ class TimeStrings:
             self._add_midnights(cells, np.flatnonzero((np.diff(a) != 0) | (np.diff(b) != 0)))
 
     def _add_midnights(self, cells: Any, changes: Int64s) -> None:
-        """Count, for each order, how often the date changes between two rows that are at most a few hours apart."""
+        """Count, for each day and month order, the date changes between rows that are at most a few hours apart."""
         self._counts["date changes"] += len(changes)
         parts, _ = captured(cells.take(np.concatenate([changes, changes + 1])), patterns.UNORDERED)
         for order in ("day-first", "month-first") if len(changes) else ():
@@ -142,7 +142,10 @@ class TimeStrings:
             self._counts[f"midnights {order}"] += int((np.abs(after - before) <= _MAX_STEP_NS).sum())
 
     def _continuous_order(self) -> str:
-        """Return the only order in which the rows have no long gaps, as in 1/5 23:45 and 1/6 00:00."""
+        """Return the day and month order in which the rows have no long gaps, or an empty string if it is unclear.
+
+        For example, 1/5 23:45 followed by 1/6 00:00 indicates month-first dates.
+        """
         first, second, years = ({date[index] for date in self._dates} for index in range(3))
         if len(years) > 1 and sorted((len(first), len(second))) == [1, 12]:
             # One row per month is far more likely than twelve days in each year.

@@ -119,7 +119,10 @@ class LocalTimes:
 
 
 def _second_occurrences(hour: Sequence[_Repeated]) -> tuple[Sequence[_Repeated], bool]:
-    """Return the rows that belong to the second occurrence, and whether that is certain. ``hour`` is oldest first."""
+    """Return the rows in the second occurrence of a repeated hour, and whether that assignment is certain.
+
+    The rows in ``hour`` must be in chronological order.
+    """
     steps_back = [index for index, (a, b) in enumerate(pairwise(hour), 1) if b.local_ns < a.local_ns]
     if len(steps_back) == 1:
         return hour[steps_back[0] :], True
