@@ -246,7 +246,7 @@ def main() -> int:
     parser.add_argument("--protocol", choices=("prometheus", "line"), default="prometheus")
     parser.add_argument("--churn", choices=("labels", "measurements", "fields"), default="labels")
     parser.add_argument(
-        "--remove", choices=("nothing", "series", "shards"), default="nothing", help="what is dropped every 30 seconds"
+        "--remove", choices=("nothing", "series", "shards"), default="nothing", help="data to drop every 30 seconds"
     )
     parser.add_argument("--speed", type=int, default=1, help="seconds of data per second; above 1, shards are hourly")
     parser.add_argument("--host", default="127.0.0.1", help="the loopback address of the node")
