@@ -1,10 +1,10 @@
-"""Serves HTTP: the API for clients, and the node-to-node API of the cluster.
+"""The HTTP server: the public API for clients, and the cluster's node-to-node API.
 
-A connection is accepted by ``network``, which knows the services of each address. ``apps`` builds the aiohttp
-application of an address from the handlers of ``api`` (clients) and ``internal`` (nodes). Ordinary small requests
-take the ``fast_path`` before aiohttp. ``auth`` identifies the sender, ``server`` has the parts that endpoints share.
+``network`` accepts connections and records which services each address offers. ``apps`` builds the aiohttp application
+for an address from the handlers in ``api`` (for clients) and ``internal`` (for nodes). Ordinary small requests bypass
+aiohttp through ``fast_path``. ``auth`` authenticates the sender, and ``server`` contains the code that endpoints share.
 
-All handlers run on the event loop of the main thread. A handler hands work over to a thread when it takes more than a
-few milliseconds, so that probes of other nodes are answered in time. Requests between nodes are signed with the cluster
-secret and not encrypted: a cluster needs no certificates.
+All handlers run on the main thread's event loop. A handler offloads any work that takes more than a few milliseconds to
+a thread, so that the node responds to its peers' probes in time. Requests between nodes are signed with the cluster
+secret and are not encrypted, so a cluster does not need certificates.
 """

@@ -1,4 +1,4 @@
-"""Builds one application per listening address, with the routes of the services that answer there."""
+"""Builds one aiohttp application per listening address, with the routes of the services at that address."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 
 
 class Applications:
-    """The handlers of a node, which its applications share."""
+    """Owns a node's request handlers and builds the aiohttp applications that share them."""
 
     def __init__(self, services: Services, intake: Intake, sql: SqlEngine) -> None:
         node = services.node
@@ -81,11 +81,11 @@ class Applications:
         return header_text(self._node.config.http.realm.replace('"', "'"))
 
     def max_connections(self) -> int:
-        """``[http] max-connection-limit``."""
+        """Return the current value of ``[http] max-connection-limit``."""
         return self._node.config.http.max_connection_limit
 
     def fast_path(self, make_connection: Callable[[], Any], *, requires_tls: bool) -> FastPath:
-        """Answers ordinary requests on a public address; ``make_connection`` serves every other one."""
+        """Return the fast path for a public address. ``make_connection`` serves the requests that it cannot handle."""
         return FastPath(
             make_connection,
             self._write,
@@ -97,9 +97,9 @@ class Applications:
         )
 
     def build(self, services: Iterable[Service], *, tls: bool) -> web.Application:
-        """One application with the routes of ``services``; the public API has precedence where two share a path.
+        """Build an application with the routes of ``services``. The public API takes precedence if paths conflict.
 
-        With ``tls`` clients must use it; requests of nodes are signed and come without.
+        If ``tls`` is true, clients must use TLS. Signed requests from other nodes are still accepted in plaintext.
         """
         wanted = set(services)
         config = self._node.config
@@ -121,11 +121,11 @@ class Applications:
         return app
 
     def open_for_backups(self) -> AbstractAsyncContextManager[Path]:
-        """A socket at which a backup that this node starts by itself needs no login."""
+        """Open a private socket on which this node's scheduled backups need no authentication."""
         return private_socket(self._backup.routes())
 
     def build_put(self, destination: Destination) -> web.Application:
-        """OpenTSDB's HTTP API for the points of one listener."""
+        """Build the application that serves OpenTSDB's HTTP API for one listener."""
         config = self._node.config.http
         log: Any = access_log(self._stats, self.signatures.check_head, enabled=config.log_enabled, tracing=False)
         app = web.Application(middlewares=[log, answer_errors], client_max_size=config.max_body_size_bytes)
@@ -134,7 +134,7 @@ class Applications:
         return app
 
     def _routes(self, services: set[Service]) -> list[web.RouteDef]:
-        """The routes of ``services``; of two with the same path the first one counts."""
+        """Return the routes of ``services``. If two routes have the same path, the first takes precedence."""
         routes: list[web.RouteDef] = []
         if services & API:
             routes += self._client_routes()
@@ -153,7 +153,7 @@ class Applications:
         return routes
 
     def _client_routes(self) -> list[web.RouteDef]:
-        """The routes that programs and pages use, which a browser may ask for with a preflight request."""
+        """Return the routes for applications and the web UI, for which a browser may send a preflight request."""
         otlp = self._write.serve(OtlpFormat())
         return [
             web.get("/", self._metadata_or(self._page.index)),

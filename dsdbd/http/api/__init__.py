@@ -1,9 +1,9 @@
-"""The public HTTP API: that of InfluxDB 1.x, and the pages of DSDB's own shell.
+"""The public HTTP API: the InfluxDB 1.x endpoints, and the endpoints that DSDB's CLI uses.
 
-A write is parsed by ``write`` and stored by ``coordinator.writes``. A query is parsed and authorized by ``query``, and
-``statement_runner`` executes its statements one after the other. Their results flow as events (``result_events``)
-through ``row_limit`` to ``response_stream``, which encodes them at the pace of the client. ``query_tracking`` lists the
-request among the running queries, so that KILL QUERY and the time-out can end it.
+``writes`` parses a write, and ``coordinator.writes`` stores it. In ``influxql``, ``handler`` parses and authorizes a
+query, and ``statement_runner`` executes its statements in order. The results flow as events (``result_events``) through
+``row_limit`` to ``response_stream``, which encodes them as fast as the client reads. ``query_tracking`` registers the
+request as a running query, so that KILL QUERY and the query timeout can cancel it.
 
-Status codes, headers, error texts and the order of fields equal those of InfluxDB 1.x, because clients parse them.
+Status codes, headers, error messages and field order match InfluxDB 1.x, because clients parse them.
 """

@@ -33,7 +33,7 @@ _MAX_DIGITS = 18
 
 
 class BackupRoutes:
-    """Endpoints for administrators; open to everybody while authentication is off."""
+    """The backup and restore endpoints, which require an administrator if authentication is enabled."""
 
     def __init__(self, services: Services, auth: Authorizer) -> None:
         self._node = services.node
@@ -47,7 +47,7 @@ class BackupRoutes:
         self._node.metadata.on_change(self._note_own)
 
     def routes(self) -> list[web.RouteDef]:
-        """Their routes."""
+        """Return the backup and restore routes."""
         shard = "/cluster/backup/shards/{shard_id:[0-9]{1,18}}"
         return [
             web.get("/cluster/backup", self._contents, allow_head=False),
@@ -79,7 +79,7 @@ class BackupRoutes:
         return json_response(opened)
 
     async def _file(self, request: web.Request) -> web.StreamResponse:
-        """A file from ``offset`` and its digest; the connection is broken off if the owner fails."""
+        """Stream a shard file from ``offset``, followed by its digest; abort the connection if the owner fails."""
         await self._auth.require_admin(request)
         index, offset = int(request.match_info["index"]), _number(request, "offset")
         response = web.StreamResponse()
@@ -93,14 +93,17 @@ class BackupRoutes:
         return web.Response(status=204)
 
     async def _completed(self, request: web.Request) -> web.StreamResponse:
-        """Note that ``dsdb backup`` has written and verified a whole backup."""
+        """Record that ``dsdb backup`` has written and verified a complete backup."""
         await self._auth.require_admin(request)
         self._counters["completed"] += 1
         self._counters["lastCompleted"] = self._node.clock.now_ns() // 10**9
         return web.Response(status=204)
 
     def _note_own(self, state: MetaState) -> None:
-        """Count a backup that the cluster took by itself at every node, also after a restart."""
+        """Update the time of the last backup from the metadata, which records scheduled backups.
+
+        Every node therefore reports a scheduled backup, even after a restart.
+        """
         if state.backup is not None:
             last_s = state.backup.good_ns // 10**9
             self._counters["lastCompleted"] = max(self._counters["lastCompleted"], last_s)

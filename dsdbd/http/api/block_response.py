@@ -1,7 +1,7 @@
-"""BlockResponse: a response whose body is made while the client reads it.
+"""Streams an HTTP response whose body is generated while the client reads it.
 
-Nothing is sent before a few hundred kilobytes are there, so that an error until then becomes the status of the
-response. The client sets the pace: ``add`` and ``write`` wait until it has taken what was sent before.
+The first few hundred kilobytes are buffered, so that an early error can still set the HTTP status. ``add`` and
+``write`` apply backpressure: they wait until the client has read the data that was sent earlier.
 """
 
 from __future__ import annotations
@@ -36,7 +36,11 @@ def gzip_compressor() -> Any:
 
 
 class BlockResponse(Generic[_Response]):
-    """``headers``: further ones, until the first block is sent. ``packs``: with gzip, where the client takes that."""
+    """An HTTP response that is sent in blocks.
+
+    Callers can add to ``headers`` until the first block is sent. If ``packs`` is true and the client accepts gzip, the
+    body is compressed.
+    """
 
     def __init__(
         self,
@@ -48,7 +52,7 @@ class BlockResponse(Generic[_Response]):
     ) -> None:
         self.headers: dict[str, str] = {}
         self.is_begun = False
-        """Whether the status is sent, so that an error comes too late for it."""
+        """True once the HTTP status has been sent, after which an error can no longer change the status."""
         self._client = client
         self._content_type = content_type
         self._packs = packs and client.accepts_gzip
@@ -57,11 +61,11 @@ class BlockResponse(Generic[_Response]):
 
     @property
     def held_bytes(self) -> int:
-        """The size of what is not sent yet."""
+        """The number of buffered bytes that have not been sent yet."""
         return len(self._held)
 
     def cut(self, size_bytes: int) -> None:
-        """Drop what was added since ``held_bytes`` was this size; nothing may have been sent since then."""
+        """Truncate the buffer to an earlier value of ``held_bytes``; no data may have been sent in between."""
         del self._held[size_bytes:]
 
     def hold(self, data: bytes) -> None:
@@ -69,7 +73,7 @@ class BlockResponse(Generic[_Response]):
         self._held += data
 
     async def add(self, data: bytes) -> None:
-        """Append to the body, and send what is held when it fills a block."""
+        """Append ``data`` to the body, and send the buffer once it fills a block."""
         self._held += data
         if len(self._held) >= _BLOCK_BYTES:
             block = bytes(self._held)
@@ -77,7 +81,7 @@ class BlockResponse(Generic[_Response]):
             await self.write(block)
 
     async def write(self, block: bytes) -> None:
-        """Send a block, and wait until the client reads; close the connection if it does not for too long."""
+        """Send a block and wait for the client to read it; close the connection if the client stalls."""
         if not self.is_begun:
             self.is_begun = True
             await self._client.start(self._content_type, self.headers, gzip=self._packs)
@@ -93,7 +97,7 @@ class BlockResponse(Generic[_Response]):
             raise ConnectionResetError("the client takes nothing of its answer") from None
 
     async def finish(self) -> _Response:
-        """Send the rest; a small body goes in one piece, with its length."""
+        """Send the rest of the body. A small body is sent in a single write, with a Content-Length header."""
         if not self.is_begun:
             if self._packs:
                 self.headers["Content-Encoding"] = "gzip"
@@ -105,7 +109,7 @@ class BlockResponse(Generic[_Response]):
 
 
 def next_block(pieces: Iterator[bytes]) -> bytes:
-    """The next pieces that fill a block; empty after the last."""
+    """Concatenate chunks from the iterator until they fill a block; return empty bytes when it is exhausted."""
     block = bytearray()
     for piece in pieces:
         block += piece

@@ -24,7 +24,7 @@ _MAX_BODY_BYTES = 4096
 
 
 class ClusterAdmin:
-    """Endpoints for administrators; open to everybody while authentication is off."""
+    """The cluster management endpoints, which require an administrator if authentication is enabled."""
 
     def __init__(self, services: Services, auth: Authorizer) -> None:
         self._services = services
@@ -32,7 +32,7 @@ class ClusterAdmin:
         self._auth = auth
 
     def routes(self) -> list[web.RouteDef]:
-        """Their routes."""
+        """Return the cluster management routes."""
         return [
             web.get("/cluster/nodes", self._nodes),
             web.get("/cluster/moves", self._moves),
@@ -70,9 +70,10 @@ class ClusterAdmin:
         return json_response(msgspec.to_builtins(await renew_secret(self._services.node, self._services.keyring)))
 
     async def _require_owner(self, request: web.Request) -> None:
-        """Raise unless an administrator sends the request, or a program of this machine where there are no users.
+        """Require an administrator or, if authentication is disabled, a client on this host.
 
-        The secret gives more than the API does: users that are switched on later would not keep out its holder.
+        The cluster secret grants more access than the API does: enabling authentication later would not lock out a
+        client that has obtained the secret.
         """
         await self._auth.require_admin(request)
         if not self._auth.enabled and not is_from_this_machine(request):

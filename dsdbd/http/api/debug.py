@@ -1,6 +1,7 @@
-"""``/debug/vars`` and ``/debug/requests``: counters of the node, and requests by sender, as in InfluxDB 1.x.
+"""The ``/debug`` endpoints.
 
-``/debug/report`` is for `dsdb report`.
+As in InfluxDB 1.x, ``/debug/vars`` returns the node's statistics and ``/debug/requests`` counts requests per client.
+``/debug/report`` provides diagnostics for `dsdb report`.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ _LONGEST_S = 6 * 3600
 
 
 class DebugPages:
-    """Pages for monitoring; for administrators only, because they name databases and clients."""
+    """The monitoring endpoints, restricted to administrators because they reveal database and client names."""
 
     def __init__(self, services: Services, auth: Authorizer, stats: RequestStats) -> None:
         self._services = services
@@ -40,7 +41,7 @@ class DebugPages:
         self._stats = stats
 
     def routes(self) -> list[web.RouteDef]:
-        """Their routes."""
+        """Return the ``/debug`` routes."""
         return [
             web.get("/debug/vars", self._vars),
             web.get("/debug/requests", self._requests),
@@ -48,7 +49,7 @@ class DebugPages:
         ]
 
     async def _vars(self, request: web.Request) -> web.StreamResponse:
-        """Every figure of the node."""
+        """Return all of the node's statistics as JSON."""
         await self._auth.require_admin(request)
         node = self._services.node
         memory = memory_figures()
@@ -67,13 +68,13 @@ class DebugPages:
         return web.Response(body=msgspec.json.encode(page) + b"\n", headers=_CONTENT_TYPE)
 
     async def _report(self, request: web.Request) -> web.StreamResponse:
-        """The files of `dsdb report` that only the machine of this node can give, by name."""
+        """Return the diagnostic files for `dsdb report` that must be collected on this host, keyed by file name."""
         await self._auth.require_admin(request)
         files = await asyncio.to_thread(_node_files, self._services.node.config)
         return web.Response(body=msgspec.json.encode(files), headers=_CONTENT_TYPE)
 
     async def _requests(self, request: web.Request) -> web.StreamResponse:
-        """Writes and queries by user and address, counted from now on for ``seconds``."""
+        """Count writes and queries per user and address for the next ``seconds`` seconds, and return the counts."""
         await self._auth.require_admin(request)
         wait_s = _seconds(request.query.get("seconds", ""))
         cancelled = Cancellation()
@@ -85,14 +86,14 @@ class DebugPages:
 
 
 def _node_files(config: Config) -> dict[str, str]:
-    # Not loaded at the start, which is to be fast.
+    # Imported lazily to keep startup fast.
     from dsdbd.diagnostics.node_files import node_files
 
     return node_files(config, RECENT.lines())
 
 
 def _seconds(text: str) -> int:
-    """For how many seconds requests are counted. Raises RequestError."""
+    """Parse the ``seconds`` parameter of ``/debug/requests``. Raises RequestError if it is invalid."""
     if not text:
         return _DEFAULT_S
     if not (text.isascii() and text.removeprefix("-").isdigit() and len(text) < 18):
@@ -103,7 +104,7 @@ def _seconds(text: str) -> int:
 
 
 def _add(page: dict[str, Any], figures: Figures) -> None:
-    """Add figures under the key that they have in InfluxDB: their name and what tells them apart."""
+    """Add statistics to ``page`` under the key that InfluxDB uses: the name followed by identifying tag values."""
     tags = figures.tags
     told_apart = [tags["path"], tags["id"]] if {"path", "id"} <= tags.keys() else tags.values()
     page[":".join((figures.name, *told_apart))] = {

@@ -1,4 +1,4 @@
-"""The small pages of the public API: ``/ping``, ``/health``, ``/ready``, ``/metrics``, ``/cluster/status``."""
+"""The status endpoints: ``/ping``, ``/health``, ``/ready``, ``/metrics`` and ``/cluster/status``."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ _FLUX_REFUSAL = (
     "Flux query service disabled: there is no Flux here. Use InfluxQL at /query; in Grafana choose the query language "
     "InfluxQL for the data source"
 )
-"""It begins as in InfluxDB 1.8, where Flux is off."""
+"""The message starts with the error that InfluxDB 1.8 returns when Flux is disabled."""
 
 
 class HealthPages:
-    """Pages for load balancers and monitoring."""
+    """The endpoints for load balancers and monitoring systems."""
 
     def __init__(self, services: Services, auth: Authorizer) -> None:
         self._services = services
@@ -42,7 +42,7 @@ class HealthPages:
         self._page: MetricsPage | None = None
 
     def routes(self) -> list[web.RouteDef]:
-        """Their routes."""
+        """Return the routes of the status endpoints."""
         return [
             web.get("/ping", self._ping),
             web.get("/status", self._status),
@@ -54,19 +54,19 @@ class HealthPages:
         ]
 
     def balancer_checks(self) -> dict[str, Callable[[web.Request], Awaitable[web.StreamResponse]]]:
-        """Return the checks that OPTIONS runs, by path. HAProxy checks with OPTIONS by default, and with ``/``."""
+        """Return the health checks to run for OPTIONS requests, by path. HAProxy's default check is ``OPTIONS /``."""
         return {"/": self._ready, "/ready": self._ready, "/health": self._health, "/ping": self._ping}
 
     async def _flux(self, _: web.Request) -> web.StreamResponse:
-        """Refuse Flux, a language that DSDB does not have."""
+        """Reject a Flux query, because DSDB does not support Flux."""
         raise Forbidden(_FLUX_REFUSAL)
 
     async def _status(self, request: web.Request) -> web.StreamResponse:
-        """Answer old clients, which use this instead of ``/ping``."""
+        """Respond to ``/status``, which old clients use instead of ``/ping``."""
         return no_content(request)
 
     async def _ping(self, request: web.Request) -> web.StreamResponse:
-        """204 while the process lives; with ``wait_for_leader`` when a leader is known, 503 after the time given."""
+        """Respond with 204. With ``wait_for_leader``, first wait for a leader, and respond with 503 on timeout."""
         wait = request.query.get("wait_for_leader")
         if wait is not None and not await self._leader_within(_seconds(wait)):
             return web.Response(status=503)
@@ -83,7 +83,7 @@ class HealthPages:
         return True
 
     async def _health(self, _: web.Request) -> web.StreamResponse:
-        """The node's own health as JSON: 200 for pass and warn, 503 for fail."""
+        """Return this node's health as JSON, with status 200 for pass and warn, and 503 for fail."""
         node = self._node
         checks = node.health.failed()
         status = FAIL if any(check.status == FAIL for check in checks) else WARN if checks else PASS
@@ -99,7 +99,7 @@ class HealthPages:
         return json_response(page, status=503 if status == FAIL else 200)
 
     async def _ready(self, request: web.Request) -> web.StreamResponse:
-        """Whether a load balancer should send requests here; ``for=query`` needs no leader."""
+        """Report whether a load balancer should route requests to this node; ``for=query`` needs no leader."""
         wanted = request.query.get("for", "write")
         if wanted not in ("write", "query"):
             raise RequestError('for must be "write" or "query"')
@@ -108,7 +108,7 @@ class HealthPages:
         return json_response(page, status=503 if reason else 200)
 
     async def _metrics(self, request: web.Request) -> web.StreamResponse:
-        """Everybody may read the metrics; names of databases and users are for administrators."""
+        """Serve the metrics to any client, but show database and user names only to administrators."""
         names = await self._auth.is_admin(request)
         if self._page is None:
             self._page = await asyncio.to_thread(_metrics_page, self._services)
@@ -122,14 +122,14 @@ class HealthPages:
 
 
 def _metrics_page(services: Services) -> MetricsPage:
-    """Loads the library of Prometheus, for which every start would have to wait."""
+    """Create the metrics page. The Prometheus client library is imported here to keep startup fast."""
     from dsdbd.http.api.metrics.page import MetricsPage
 
     return MetricsPage(services)
 
 
 def _seconds(text: str) -> float:
-    """A wait such as ``1s``, ``500ms`` or a bare number of seconds; raises RequestError."""
+    """Parse a duration such as ``1s``, ``500ms`` or a plain number of seconds. Raises RequestError."""
     found = _WAIT.fullmatch(text)
     if found is None:
         raise RequestError(f'wait_for_leader: "{text}" is no duration; write it as 1s or 500ms')

@@ -1,4 +1,4 @@
-"""The endpoints of ``dsdb node acknowledge-loss`` and ``dsdb node set-aside``; the specified node does the work."""
+"""The endpoints for ``dsdb node acknowledge-loss`` and ``dsdb node set-aside``, which run on the specified node."""
 
 from __future__ import annotations
 

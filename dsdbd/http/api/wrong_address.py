@@ -1,4 +1,4 @@
-"""Answers clients at an address that is for nodes only: tells them the address of the API."""
+"""Rejects clients that connect to a node-to-node address, with an error that contains the API's address."""
 
 from __future__ import annotations
 
@@ -19,23 +19,23 @@ if TYPE_CHECKING:
 
 
 def refusal(config: Config, own_address: str) -> Handler:
-    """The handler that refuses clients; ``own_address`` is the advertised address of this node."""
+    """Return the handler that rejects clients. ``own_address`` is this node's advertised address."""
     sentence = where_the_api_is(config, own_address)
 
     async def refuse(_: web.Request) -> web.StreamResponse:
-        # 503, like a closed port, makes agents keep their points while the setting is corrected.
+        # Like a closed port, a 503 makes agents buffer their points until their configuration is corrected.
         raise Unavailable(sentence)
 
     return refuse
 
 
 def routes(api: Iterable[web.RouteDef], refuse: Handler) -> list[web.RouteDef]:
-    """The routes of the API, which refuse."""
+    """Return the API's routes with every handler replaced by the rejecting handler."""
     return [web.route(route.method, route.path, refuse) for route in api]
 
 
 def where_the_api_is(config: Config, own_address: str) -> str:
-    """The refusal: this address is for nodes, and the API is at another one."""
+    """Return the error message that directs a client from this node-to-node address to the API."""
     http = config.http
     here = "this address is for the nodes of the cluster, not for clients"
     if not http.enabled:

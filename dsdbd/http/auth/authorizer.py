@@ -32,11 +32,11 @@ _PRIVILEGES = {
 }
 
 IS_PRIVATE = web.AppKey("is_private", bool)
-"""Key of an application that only this node's own programs reach: they are administrators."""
+"""Marks an application that only this node's own processes can reach. Its clients are treated as administrators."""
 
 
 class Authorizer:
-    """Checks credentials and privileges against the users of the metadata; passes all while authentication is off."""
+    """Checks credentials and privileges against the cluster's users. Allows everything if authentication is off."""
 
     def __init__(self, node: LocalNode) -> None:
         self._node = node
@@ -54,13 +54,13 @@ class Authorizer:
 
     @property
     def has_admin(self) -> bool:
-        """Whether there is an administrator; without one nobody can log in."""
+        """Whether an administrator exists. No client can log in until one has been created."""
         return self._has_admin
 
     async def user_of(self, request: web.Request, form: Mapping[str, str]) -> str | None:
-        """The authenticated user; None while authentication is off or no administrator exists yet.
+        """Return the authenticated user, or None if authentication is disabled or no administrator exists yet.
 
-        Raises Unauthenticated in the words of InfluxDB 1.x.
+        Raises Unauthenticated with InfluxDB 1.x's error messages.
         """
         if not self.enabled or not self._has_admin:
             return None
@@ -73,14 +73,14 @@ class Authorizer:
         return await self.log_in(credentials, request.remote or "")
 
     async def log_in(self, credentials: UserPassword, address: str) -> str:
-        """The user whose password it is; ``address``: of the client. Raises Unauthenticated and Overloaded."""
+        """Verify a password sent from ``address``, and return the user name. Raises Unauthenticated or Overloaded."""
         user = self._node.metadata.state.users.get(credentials.name)
         if not await self._passwords.check(credentials, None if user is None else user.hash, address):
             raise Unauthenticated("authorization failed")
         return credentials.name
 
     def known_user(self, credentials: Credentials | None) -> str | None:
-        """The user of credentials that were verified before; None where ``user_of`` has to verify them."""
+        """Return the user if the credentials are valid without hashing, or None if ``user_of`` must verify them."""
         if credentials is None or not self._has_admin:
             return None
         if isinstance(credentials, BearerToken):
@@ -92,11 +92,11 @@ class Authorizer:
         return credentials.name if user is not None and self._passwords.known(credentials, user.hash) else None
 
     def _bearer_user(self, token: BearerToken) -> str:
-        """The user of a valid token. Raises Unauthenticated."""
+        """Return the user that a bearer token identifies. Raises Unauthenticated if the token is invalid."""
         secret = self._node.config.http.shared_secret
         if not secret:
             raise Unauthenticated(f"bearer auth disabled, there is no [http] shared-secret: {LOGIN_HINT}")
-        # Imported with the first token, because few clusters use them.
+        # Imported lazily, because few clusters use bearer tokens.
         from dsdbd.http.auth.jwt_tokens import user_of_token
 
         name = user_of_token(token.text, secret, self._node.clock.now_ns() / 1e9)
@@ -105,21 +105,21 @@ class Authorizer:
         return name
 
     def is_administrator(self, user: str | None) -> bool:
-        """Whether ``user`` may do everything; everybody may while authentication is off."""
+        """Return True if ``user`` is an administrator or authentication is disabled."""
         return not self.enabled or is_administrator(self._node.metadata.state, user or "")
 
     def may_write(self, user: str, database: str) -> bool:
-        """Whether ``user`` may write to ``database``."""
+        """Return True if ``user`` may write to ``database``."""
         return lookups.has_privilege(self._node.metadata.state, user, database, Privilege.WRITE)
 
     def may_read(self, user: str | None, database: str) -> bool:
-        """Whether ``user`` may read from ``database``; everybody may while authentication is off."""
+        """Return True if ``user`` may read from ``database`` or authentication is disabled."""
         if not self.enabled:
             return True
         return user is not None and lookups.has_privilege(self._node.metadata.state, user, database, Privilege.READ)
 
     def authorize(self, user: str | None, statement: ast.Statement, database: str) -> None:
-        """Raise Forbidden unless ``user`` may run the statement with ``database`` as the request's own."""
+        """Raise Forbidden unless ``user`` may run the statement with ``database`` as the default database."""
         reason = why_forbidden(self._node.metadata.state, user, statement, database) if self.enabled else ""
         if reason:
             raise Forbidden(f"error authorizing query: {reason}")
@@ -142,7 +142,7 @@ class Authorizer:
             raise Forbidden("this page requires admin privilege")
 
     async def is_admin(self, request: web.Request) -> bool:
-        """Whether an administrator sends the request, for pages that show others less; True while login is off."""
+        """Return True if the request is from an administrator or authentication is disabled."""
         try:
             await self.require_admin(request)
         except DSDBError:
@@ -151,7 +151,10 @@ class Authorizer:
 
 
 def why_forbidden(state: MetaState, user: str | None, statement: ast.Statement, database: str) -> str:
-    """Why ``user`` may not run a statement; empty if the user may. None: no administrator exists yet. Pure."""
+    """Return the reason why ``user`` may not run a statement, or an empty string if the statement is allowed.
+
+    ``user`` is None if no administrator exists yet.
+    """
     if user is None:
         first = isinstance(statement, ast.CreateUser) and statement.admin
         return "" if first else "create admin user first or disable authentication"
@@ -170,7 +173,7 @@ def why_forbidden(state: MetaState, user: str | None, statement: ast.Statement, 
 
 
 def _concerns_user(statement: ast.Statement, user: str) -> bool:
-    """Whether a statement is about this user only."""
+    """Return True if the statement only sets the user's own password or shows the user's own grants."""
     match statement:
         case ast.SetPassword(name) | ast_show.ShowGrants(name):
             return name == user

@@ -1,1 +1,1 @@
-"""``/query``: statements in InfluxQL. Events of their results go through limits to a stream that encodes them."""
+"""The ``/query`` endpoint: executes InfluxQL statements, applies limits to the results and streams them."""

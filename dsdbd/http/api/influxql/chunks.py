@@ -1,4 +1,4 @@
-"""Divides results into chunks where InfluxDB 1.x does not do it by rows. Pure."""
+"""Splits into chunks the results that InfluxDB 1.x does not chunk by row count. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class WholeChunker:
-    """One chunk for all series of a statement, or one for each series. The rows are in memory already."""
+    """Produces one chunk per statement or one chunk per series, from rows that are already in memory."""
 
     def __init__(self, begin: ResultBegin) -> None:
         self._begin = begin
@@ -24,7 +24,7 @@ class WholeChunker:
         self._has_series = False
 
     def part(self, part: AnswerPart) -> Iterator[StatementResult]:
-        """The chunks that this part completes."""
+        """Yield the chunks that are complete once ``part`` has been added."""
         if self._begin.chunking is Chunking.WHOLE:
             self._series += part.series
             return
@@ -33,6 +33,6 @@ class WholeChunker:
             yield StatementResult(self._begin.statement_id, (rows,), messages=self._begin.messages)
 
     def end(self) -> Iterator[StatementResult]:
-        """The last chunk: all series together, or an empty result."""
+        """Yield a final chunk with all collected series, unless a chunk was already yielded for each series."""
         if not self._has_series:
             yield StatementResult(self._begin.statement_id, self._series, messages=self._begin.messages)

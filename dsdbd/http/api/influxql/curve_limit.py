@@ -1,4 +1,4 @@
-"""``max_points`` of a query: thins each series of an answer while it streams, so that a page draws the same curve."""
+"""The ``max_points`` parameter: downsamples each series as it streams, preserving the shape of its chart."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 def parse_max_points(params: Mapping[str, str]) -> int:
-    """Rows that a series may have; 0 where the request does not say. Raises RequestError."""
+    """Return the maximum number of rows per series, or 0 if ``max_points`` is not set. Raises RequestError."""
     text = params.get("max_points", "").strip()
     if not text:
         return 0
@@ -42,9 +42,10 @@ def _messages(thinner: SeriesThinner, max_points: int) -> _Messages:
 async def thin_series(
     events: AsyncGenerator[ResultEvent, None], max_points: int, reader: SelectExecutor
 ) -> AsyncGenerator[ResultEvent, None]:
-    """The events with thinned series.
+    """Yield the result events with each series downsampled to at most ``max_points`` rows.
 
-    The begin of a result is held back until its first series are complete, because it tells whether they were thinned.
+    A ``ResultBegin`` event is delayed until the result's first series are complete, because the event reports whether
+    they were downsampled.
     """
     begin, thinner = None, SeriesThinner(max_points)
     async with contextlib.aclosing(events):

@@ -1,4 +1,4 @@
-"""``/query``: parses and authorizes the statements of a request, has them executed and sends their results."""
+"""The ``/query`` handler: parses, authorizes and executes a request's statements, and sends the results."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ _BARRIER_TIMEOUT_S = 5.0
 
 
 class Query(msgspec.Struct, frozen=True):
-    """An authorized request: its parameters, its text, the statements in the text, and its user."""
+    """An authorized query request: its parameters, query text, parsed statements and user."""
 
     form: Mapping[str, str]
     text: str
@@ -78,7 +78,7 @@ class QueryHandler:
         self._async_tasks: set[asyncio.Task[None]] = set()
 
     async def __call__(self, request: web.Request) -> web.StreamResponse:
-        """Answer a request; every statement is authorized before the first one is executed."""
+        """Handle a query request. All statements are authorized before the first one is executed."""
         await self._catch_up.catch_up()
         max_bytes = self._node.config.http.max_body_size_bytes
         body = request if request.client_max_size == max_bytes else request.clone(client_max_size=max_bytes)
@@ -106,9 +106,9 @@ class QueryHandler:
         return await self.answer(client, query, audit)
 
     def accept(self, form: Mapping[str, str], sender: HasCredentials) -> Query | None:
-        """Return a query that only reads and may be passed to ``answer`` immediately.
+        """Return a read-only query that can be passed to ``answer`` immediately.
 
-        Returns None, without any effect, if the request is invalid or needs more checks.
+        Returns None, without side effects, if the request is invalid or needs further checks.
         """
         text, user = form.get("q", "").strip(), None
         if not 0 < len(text) <= _INLINE_CHARS or "async" in form or not self._catch_up.caught_up:
@@ -192,7 +192,7 @@ class QueryHandler:
 
 
 async def _refusal(error: QueryCancelled) -> AsyncGenerator[ResultEvent, None]:
-    """The result of a request that was cancelled before its first statement."""
+    """Yield the error result for a request that was cancelled before its first statement."""
     yield ResultBegin(0)
     yield ResultEnd(0, error.message)
 

@@ -1,4 +1,4 @@
-"""Lists a request among the running queries, ends it after the query time-out, and logs it."""
+"""Registers a request as a running query, cancels it after the query timeout, and logs it."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("query")
 _GRACE_S = 1.0
-"""How long the rest of an answer may take after its query was cancelled."""
+"""How long a cancelled query may take to send the rest of its response."""
 _UNLIMITED = (ast_show.ShowQueries, ast.KillQuery)
-"""Statements that run beyond ``[cluster] max-concurrent-queries``, to find and end other queries."""
+"""Statements exempt from ``[cluster] max-concurrent-queries``, because they list and kill other queries."""
 _READS = (ast.Select, ast.Explain, ast_show.SchemaStatement)
 
 
 def log_statement(text: str, database: str, user: str | None, remote: str, request_id: str) -> None:
-    """Log the text of a request; the access log has the same request id."""
+    """Log the text of a query with the request ID that also appears in the access log."""
     log.info(
         "statement",
         text=text,
@@ -98,7 +98,10 @@ def track(
 
 
 def _text_of(statements: tuple[ast.Statement, ...], text: str) -> str:
-    """The statements in normal form, one a line; the first characters of a long text as it was sent. No passwords."""
+    """Return the statements in canonical form, one per line, with passwords redacted.
+
+    A long query is not normalized; its original text is truncated instead.
+    """
     if len(text) <= MAX_SHOWN_QUERY_CHARS:
         return ";\n".join(to_text(statement) for statement in (statements))
     return redact(text[:MAX_SHOWN_QUERY_CHARS]) + "…"

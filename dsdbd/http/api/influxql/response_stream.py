@@ -1,7 +1,7 @@
-"""Encodes the results of a query and sends them while they are made, as one document or as chunks.
+"""Encodes and streams the results of a query, as a single document or as chunks.
 
-An error until the first block is sent becomes the status of the response. A later one is written into the document, at
-its statement; CSV and Arrow have no place for it, so that the connection is broken off.
+An error that occurs before the first block is sent sets the HTTP status. A later error is written into the result of
+the statement that failed. CSV and Arrow cannot represent such an error, so the connection is aborted instead.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ log = structlog.get_logger("query")
 _Response = TypeVar("_Response")
 _DEFAULT_CHUNK_ROWS = 10_000
 PARTIAL_HEADER = "X-DSDB-Partial"
-"""Header of a response that misses shards which could not be read."""
+"""The header that marks a response as incomplete because some shards could not be read."""
 WARNING_HEADER = "X-DSDB-Warning"
 """Header with a warning about the request's parameters, or about a result in SQL, CSV or Arrow."""
 Document = JsonDocument | CsvDocument | MsgpackDocument | ArrowDocument
@@ -61,7 +61,7 @@ DOCUMENTS: Mapping[str, type[Document]] = {
 
 
 def is_chunked(form: Mapping[str, str]) -> bool:
-    """``chunked=true``, or a positive ``chunk_size`` alone: a client that names a size wants chunks."""
+    """Return True if the request has ``chunked=true`` or a positive ``chunk_size``, which implies chunking."""
     return form.get("chunked") == "true" or _chunk_rows(form) > 0
 
 
@@ -116,7 +116,7 @@ class ResponseStream(Generic[_Response]):
         return DOCUMENTS[self._content_type](epoch=self._epoch)
 
     async def send_document(self, events: AsyncIterator[ResultEvent]) -> _Response:
-        """Send all results as one document. Raises DSDBError as long as nothing is sent."""
+        """Send all results as one document. Raises DSDBError if the query fails before any data has been sent."""
         document = self._new_document()
         indenter = Indenter() if self._pretty else None
         statement_id = mark = 0
@@ -149,7 +149,7 @@ class ResponseStream(Generic[_Response]):
         return await self._body.finish()
 
     def _add_headers(self, begin: ResultBegin) -> None:
-        """Report an incomplete result in the headers. Raises ShardUnavailable if a stale one cannot be reported."""
+        """Report an incomplete result in the headers. Raises ShardUnavailable if it is too late to flag stale data."""
         headers = self._body.headers
         if begin.partial:
             headers[PARTIAL_HEADER] = "true"
@@ -165,7 +165,7 @@ class ResponseStream(Generic[_Response]):
             raise ShardUnavailable(begin.warning)
 
     def _hold_document(self, document: Document) -> None:
-        """Count the bytes that MessagePack keeps until its end. Raises Overloaded when other requests hold too many."""
+        """Charge a buffered MessagePack document to the byte budget. Raises Overloaded if the budget is exhausted."""
         if isinstance(document, MsgpackDocument) and self._hold is not None:
             self._hold.grow(document.size_bytes - self._hold.size_bytes)
 
@@ -174,20 +174,20 @@ class ResponseStream(Generic[_Response]):
             await self._body.add(b"".join(pieces))
             return
         while block := await self._reader.work(next_block, pieces):
-            # The document can only be closed after all text that it has produced.
+            # Send the block before checking for cancellation: the document can be closed only after all of its output.
             await self._body.add(block)
             if self._body.is_begun:
                 self._cancelled.check()
 
     def _mark(self, document: Document, indenter: Indenter | None) -> int:
-        """Remember a position of the document, to which it can return until something behind it is sent."""
+        """Mark the current position, so that the document can be rolled back as long as nothing has been sent."""
         document.mark()
         if indenter is not None:
             indenter.mark()
         return -1 if self._body.is_begun else self._body.held_bytes
 
     def _drop_rows(self, document: Document, indenter: Indenter | None, mark: int, error: str) -> None:
-        """Remove the rows of a failed statement if none of them is sent."""
+        """Remove the rows of a failed statement, unless some of them have already been sent."""
         if not self._body.is_begun and mark >= 0:
             self._body.cut(mark)
             document.back()
@@ -199,7 +199,7 @@ class ResponseStream(Generic[_Response]):
             log.warning("query failed while its answer was being sent", error=error)
 
     def _late_error(self, error: DSDBError) -> str:
-        """Log an error that is too late for the HTTP status, and return its text."""
+        """Log an error that occurred after the HTTP status was sent, and return its message."""
         reason = self._cancelled.reason if isinstance(error, QueryCancelled) else error.message
         log.warning("query failed while its answer was being sent", error=reason)
         return reason
@@ -207,9 +207,11 @@ class ResponseStream(Generic[_Response]):
     # --- chunks
 
     async def send_chunks(self, events: AsyncIterator[ResultEvent]) -> _Response:
-        """Send chunks, each a document with some rows of one series. Raises as ``send_document`` does.
+        """Send the results as chunks, each a document with rows of one series.
 
-        An Arrow stream consists of record batches and is sent as it is.
+        Raises the same errors as ``send_document``.
+
+        An Arrow stream already consists of record batches, so it is not split further.
         """
         if self._content_type == ARROW:
             return await self.send_document(events)
@@ -242,7 +244,7 @@ class ResponseStream(Generic[_Response]):
             reason = self._late_error(error)
             if self._content_type == CSV:
                 raise
-            # The chunks before are complete; the last one has the error.
+            # The earlier chunks are complete documents, so the error is sent as a final chunk.
             await self._add_chunk(StatementResult(statement_id, error=reason))
         return await self._body.finish()
 
@@ -273,7 +275,7 @@ class ResponseStream(Generic[_Response]):
 
 
 def _is_small(series: Iterable[SeriesRows | SeriesBlock]) -> bool:
-    """Whether the event loop encodes these rows itself, which takes less time than a change of threads."""
+    """Return True if encoding the rows on the event loop is faster than handing them to a thread."""
     return sum([len(one) * len(one.columns) for one in in_any_order(series)]) <= SMALL_ANSWER_CELLS
 
 

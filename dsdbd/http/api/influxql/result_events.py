@@ -1,4 +1,4 @@
-"""The events of which the results of a request consist: each statement has a begin, parts and an end."""
+"""The events that make up query results: each statement produces a start event, data parts and an end event."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ NOT_EXECUTED = "not executed"
 
 
 class Chunking(enum.Enum):
-    """How InfluxDB 1.x divides a statement's result with ``chunked=true``."""
+    """How InfluxDB 1.x splits a statement's result when ``chunked=true``."""
 
     ROWS = "rows"
-    """By rows of one series; each chunk but the last says ``partial``."""
+    """Each series is split by row count; every chunk except the last is marked ``partial``."""
     SERIES = "series"
-    """By series; none says ``partial``."""
+    """Each series is one chunk; no chunk is marked ``partial``."""
     WHOLE = "whole"
     """The result is one chunk."""
 
 
 class ResultBegin(msgspec.Struct, frozen=True):
-    """A statement's result begins; ``partial``: it misses shards that could not be read."""
+    """The start of a statement's result. ``partial`` is true if some shards could not be read."""
 
     statement_id: int
     messages: tuple[tuple[str, str], ...] = ()
@@ -34,7 +34,7 @@ class ResultBegin(msgspec.Struct, frozen=True):
 
 
 class ResultEnd(msgspec.Struct, frozen=True):
-    """A statement's result ends, with an error or without."""
+    """The end of a statement's result, with the error message if the statement failed."""
 
     statement_id: int
     error: str | None = None

@@ -1,4 +1,4 @@
-"""``[http] max-row-limit``: cuts off an answer in one document after so many rows, as InfluxDB 1.x does. Pure."""
+"""Truncates a non-chunked response at ``[http] max-row-limit`` rows, as InfluxDB 1.x does. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -16,10 +16,9 @@ if TYPE_CHECKING:
 
 
 async def limit_rows(events: AsyncGenerator[ResultEvent, None], max_rows: int) -> AsyncGenerator[ResultEvent, None]:
-    """The events up to ``max_rows`` rows of all statements together; 0 sets no limit.
+    """Yield result events until all statements together have produced ``max_rows`` rows; 0 means no limit.
 
-    The series that has more rows says ``partial``. Everything after it is left out and not executed, further statements
-    included.
+    A truncated series is marked ``partial``. The remaining series are omitted, and later statements are not executed.
     """
     left, statement_id = max_rows, 0
     async with contextlib.aclosing(events):
@@ -40,7 +39,7 @@ async def limit_rows(events: AsyncGenerator[ResultEvent, None], max_rows: int) -
 
 
 def _first_rows(part: AnswerPart, max_rows: int) -> tuple[list[SeriesRows], bool]:
-    """The first ``max_rows`` rows of a part, which has as many, and whether a series was cut."""
+    """Return the first ``max_rows`` rows of ``part``, and whether a series was truncated."""
     first: list[SeriesRows] = []
     for rows in iterate_series(part.series):
         if len(rows) > max_rows:

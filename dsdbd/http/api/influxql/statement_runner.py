@@ -36,7 +36,7 @@ _CHUNKED_BY_SERIES = (ast_show.ShowTagKeys, ast_show.ShowTagValues)
 
 
 class StatementRunner:
-    """Runs the statements of all requests of one node."""
+    """Executes InfluxQL statements for all requests on a node."""
 
     def __init__(self, services: Services, catch_up: MetadataCatchUp) -> None:
         self._services = services
@@ -50,11 +50,11 @@ class StatementRunner:
         method: str,
         audit: Callable[[ast.Statement, str], None] | None,
     ) -> AsyncGenerator[ResultEvent, None]:
-        """The results of each statement in turn; the first error stops the rest, as in InfluxDB 1.x.
+        """Yield the results of each statement in turn. As in InfluxDB 1.x, statements after an error are skipped.
 
-        In a GET request, a statement that changes something gets a warning, because it should be sent with POST.
-        ``audit`` is called with each statement and the database before the statement is executed.
-        Raises DSDBError instead of yielding it where a single statement fails by a fault of the cluster.
+        In a GET request, a statement that makes changes produces a warning, because it should be sent with POST.
+        ``audit`` is called with each statement and the database before the statement is executed. If the request has
+        only one statement and it fails with a server error, the DSDBError is raised instead of yielded.
         """
         failed, options = False, context.cancelled.options
         for number, statement in enumerate(statements):
@@ -86,7 +86,7 @@ class StatementRunner:
                         await series.aclose()
             except DSDBError as error:
                 if len(statements) == 1 and error.http_status >= 500:
-                    # As the status of the whole response, load balancers and clients notice the failure, too.
+                    # Report the failure as the HTTP status, so that load balancers and clients notice it.
                     raise
                 failed = True
                 reason = (
@@ -97,9 +97,9 @@ class StatementRunner:
             yield ResultEnd(number, reason)
 
     async def execute(self, statement: ast.Statement, context: StatementContext) -> Series:
-        """Execute a statement; if it names something unknown, execute it again with the newest metadata.
+        """Execute a statement. If it references an unknown object, refresh the metadata and retry once.
 
-        The other nodes learn of a change of the metadata before the client gets its answer.
+        A metadata change is propagated to the other nodes before the client receives the response.
         """
         before = self._metadata.state
         try:
@@ -124,7 +124,7 @@ def _deprecation(statement: ast.Statement) -> str:
 
 
 async def _collect(series: Iterator[Any], reader: SelectExecutor, cancelled: Cancellation) -> list[Any]:
-    """All series of a SHOW statement, which a worker thread computes unless they are in memory."""
+    """Return all series of a SHOW statement, computing them in a worker thread unless they are already in memory."""
     if hasattr(series, "__length_hint__"):
         return list(series)
 

@@ -1,6 +1,6 @@
-"""``GET /metrics``: what Prometheus reads of a node; docs/reference/metrics.md lists it by question.
+"""``GET /metrics``: the node's Prometheus metrics, which are documented in docs/reference/metrics.md.
 
-``page`` collects the families of the other modules and encodes them. They read counters and figures that the services
-keep anyway, so that a page costs the event loop a few milliseconds, however many measurements there are.
-``released_names`` has the names of version 0.1.0, which remain supported.
+``page`` collects the metric families from the other modules and encodes them. Those modules read statistics that the
+services already maintain, so a scrape takes only a few milliseconds on the event loop, regardless of the number of
+measurements. ``released_names`` provides the metric names of version 0.1.0, which remain supported.
 """

@@ -1,4 +1,4 @@
-"""Metrics of the cluster as a node sees it: leader, metadata, other nodes, shards without enough owners."""
+"""Cluster metrics from this node's point of view: leader, metadata, peers and under-replicated shards."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def metadata_families(services: Services) -> Iterator[Metric]:
-    """Raft and the metadata. The ``dsdb_raft_`` ones are 0 on a node without a vote."""
+    """Yield the Raft and metadata metrics. The ``dsdb_raft_`` metrics are 0 on a node that is not a voter."""
     metadata = services.node.metadata
     status = None if metadata.raft is None else metadata.raft.status()
     yield gauge("dsdb_leader_known", "1 while this node knows a leader of the meta nodes.", metadata.has_leader())
@@ -59,7 +59,7 @@ def metadata_families(services: Services) -> Iterator[Metric]:
 
 
 def shard_families(state: MetaState, down: Collection[int], now_ns: int) -> Iterator[Metric]:
-    """Shards of the whole cluster, and those that miss owners, given the data nodes that are down."""
+    """Yield the cluster's total, unavailable and under-replicated shard counts, given the data nodes that are down."""
     shards = count_shards(state, down, {one.id for one in lookups.paused_nodes(state, now_ns)})
     yield gauge("dsdb_cluster_shards", "Shards of the cluster.", shards.total)
     yield gauge(
@@ -75,7 +75,7 @@ def shard_families(state: MetaState, down: Collection[int], now_ns: int) -> Iter
 
 
 def peer_families(peers: FiguresByTag) -> Iterator[Metric]:
-    """Every other node, by its node-to-node address."""
+    """Yield the metrics for each peer, labelled with its node-to-node address."""
     yield gauges("dsdb_peer_up", "1 while the other node answers this one.", "peer", each(peers, "up"))
     yield counters("dsdb_peer_downs_total", "How often the other node was found down.", "peer", each(peers, "downs"))
     yield gauges(

@@ -1,4 +1,4 @@
-"""Makes metrics with their values: a counter's name ends with ``_total``, units are seconds and bytes."""
+"""Helpers that build metric families. Counter names end in ``_total``, and units are seconds and bytes."""
 
 from __future__ import annotations
 
@@ -16,27 +16,27 @@ _Family = TypeVar("_Family", CounterMetricFamily, GaugeMetricFamily)
 
 
 def counter(name: str, text: str, value: float) -> CounterMetricFamily:
-    """A number that only grows while the process lives."""
+    """Return a counter without labels."""
     return CounterMetricFamily(name, text, value=value)
 
 
 def gauge(name: str, text: str, value: float | None) -> GaugeMetricFamily:
-    """A number as it is now; None where it is not known."""
+    """Return a gauge without labels. The gauge has no sample if ``value`` is None."""
     return GaugeMetricFamily(name, text, value=value)
 
 
 def counters(name: str, text: str, labels: str, values: Mapping[_Key, float]) -> CounterMetricFamily:
-    """A counter for each value of a label, or for each tuple of values of several, which are divided by blanks."""
+    """Return a counter with one sample per key of ``values``. ``labels`` lists the label names, separated by spaces."""
     return _filled(CounterMetricFamily(name, text, labels=labels.split()), values)
 
 
 def gauges(name: str, text: str, labels: str, values: Mapping[_Key, float]) -> GaugeMetricFamily:
-    """A gauge for each value of a label, or tuple of values."""
+    """Return a gauge with one sample per key of ``values``. ``labels`` lists the label names, separated by spaces."""
     return _filled(GaugeMetricFamily(name, text, labels=labels.split()), values)
 
 
 def each(figures: FiguresByTag, name: str) -> dict[str, float]:
-    """One figure of each of several things."""
+    """Return the value of the statistic ``name`` for each tag value."""
     return {tag: values[name] for tag, values in figures.items()}
 
 

@@ -1,4 +1,4 @@
-"""Metrics of the listeners for other protocols, such as Graphite's."""
+"""Metrics for the listeners of other protocols, such as Graphite."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _OUTCOMES = {"stored": "pointsTx", "dropped": "pointsDropped", "unreadable": "po
 
 
 def input_families(figures: Iterable[Figures]) -> Iterator[Metric]:
-    """What each listener received; those of the figures that name a protocol are listeners."""
+    """Yield the traffic metrics of each listener. Listeners are identified by the ``proto`` tag of their statistics."""
     listeners = {(one.name, one.tags["bind"], one.tags["proto"]): one.values for one in figures if "proto" in one.tags}
 
     def each(name: str) -> dict[tuple[str, str, str], float]:

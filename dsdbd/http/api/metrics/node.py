@@ -1,4 +1,4 @@
-"""Metrics of a node itself: version, health, event loop, certificates, backups, and its tasks as the leader."""
+"""Metrics about the node itself: version, health, event loop, certificates, backups and leader tasks."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ _TASKS = {
     "retention": "retention",
     "shardPrecreation": "shard_precreation",
 }
-"""Services that work while the node leads, with their values of the label ``task``."""
+"""Maps each service that runs only on the leader to its value of the ``task`` label."""
 
 
 def state_families(services: Services) -> Iterator[Metric]:
-    """Which version runs, under which address other nodes know it, and what is wrong with it."""
+    """Yield the node's version, advertised address, readiness, health problems, loop lag and clock correction."""
     node = services.node
     yield gauges(
         "dsdb_build_info",
@@ -67,7 +67,7 @@ def state_families(services: Services) -> Iterator[Metric]:
 
 
 def certificate_families(certificates: FiguresByTag) -> Iterator[Metric]:
-    """The certificates that the node shows to clients; none without TLS."""
+    """Yield the expiry time of each TLS certificate that the node presents to clients."""
     yield gauges(
         "dsdb_certificate_expiry_timestamp_seconds",
         "When a certificate in use ends; a new file counts after a reload.",
@@ -77,7 +77,7 @@ def certificate_families(certificates: FiguresByTag) -> Iterator[Metric]:
 
 
 def backup_families(counted: Mapping[str, float]) -> Iterator[Metric]:
-    """Backups of the cluster and those through this node; from the figures of ``backup``."""
+    """Yield the time of the last successful backup, from the ``backup`` statistics."""
     yield gauge(
         "dsdb_backup_last_success_timestamp_seconds",
         "When the last good backup was made, by the cluster itself or through this node since its start.",
@@ -86,7 +86,7 @@ def backup_families(counted: Mapping[str, float]) -> Iterator[Metric]:
 
 
 def task_families(counted: FiguresByTag) -> Iterator[Metric]:
-    """What the node did while it was the leader; ``counted`` has the figures of all services."""
+    """Yield the metrics of the tasks that the node ran as the leader, from the statistics of all services."""
     tasks = {task: counted[service] for service, task in _TASKS.items() if service in counted}
     yield counters(
         "dsdb_leader_task_runs_total",
@@ -113,7 +113,7 @@ def task_families(counted: FiguresByTag) -> Iterator[Metric]:
 
 
 def subscription_families(counted: Mapping[str, float]) -> Iterator[Metric]:
-    """Copies of writes for subscriptions; from the figures of ``subscriber``."""
+    """Yield the metrics of writes forwarded to subscriptions, from the ``subscriber`` statistics."""
     yield counters(
         "dsdb_subscription_points_total",
         "Points for the destinations of subscriptions: sent, or dropped because a queue was full.",

@@ -1,4 +1,4 @@
-"""Collects all metrics of a node and encodes them as Prometheus asks for them."""
+"""Collects all metrics of a node and encodes them in the format that Prometheus requests."""
 
 from __future__ import annotations
 
@@ -25,20 +25,20 @@ if TYPE_CHECKING:
 
 
 _DISK_WAIT_S = 2.0
-"""Prometheus gives up after ten seconds, and would say that the whole node is down."""
+"""Must be well below Prometheus's 10-second scrape timeout, after which it reports the whole node as down."""
 
 
 class MetricsPage:
-    """Makes the page of one node; use it on the event loop."""
+    """Renders a node's ``/metrics`` response. Must be used on the event loop."""
 
     def __init__(self, services: Services) -> None:
         self._services = services
         self._gathering: asyncio.Task[list[Figures]] | None = None
 
     async def render(self, accept: str, *, names: bool) -> tuple[bytes, str]:
-        """The page and its content type, for a header ``Accept``: text, or OpenMetrics for those who ask for it.
+        """Return the response body and its content type: OpenMetrics if ``accept`` requests it, otherwise plain text.
 
-        ``names``: with those of databases and users.
+        If ``names`` is true, metrics that reveal database and user names are included.
         """
         encode, content_type = _encoder(accept)
         services, figures = self._services, await self._figures()
@@ -49,8 +49,8 @@ class MetricsPage:
         return await asyncio.to_thread(encode, _Page(itertools.chain(now, lasting))), content_type
 
     async def _figures(self) -> list[Figures]:
-        """All figures, without those of the storage while its disk fails or does not answer."""
-        # One thread at most waits for the disk, however many pages are asked for.
+        """Return all statistics, omitting the storage statistics if the disk fails or hangs."""
+        # Concurrent scrapes share one task, so that at most one thread blocks on the disk.
         task = self._gathering = self._gathering or asyncio.create_task(self._services.figures.gather())
         await asyncio.wait([task], timeout=_DISK_WAIT_S)
         if task.done() and self._gathering is task:
@@ -61,7 +61,7 @@ class MetricsPage:
 
 
 def _now(services: Services) -> Iterator[Metric]:
-    """Metrics that have to be read on the event loop."""
+    """Yield the metrics that must be read on the event loop."""
     yield from node.state_families(services)
     yield from cluster.metadata_families(services)
     limit = services.node.config.data.series_limit
@@ -70,7 +70,7 @@ def _now(services: Services) -> Iterator[Metric]:
 
 
 def _of_figures(services: Services, figures: Sequence[Figures], *, names: bool) -> Iterator[Metric]:
-    """Metrics made of figures that do not change any more. Any thread may do it."""
+    """Yield the metrics that are derived from a snapshot of the statistics. Safe to call from any thread."""
     counted = {one.name: one.values for one in figures if not one.tags}
     peers = _by_tag(figures, "peer", "peer")
     yield from memory.memory_families(services.node.memory)
@@ -100,12 +100,12 @@ def _of_figures(services: Services, figures: Sequence[Figures], *, names: bool) 
 
 
 def _by_tag(figures: Iterable[Figures], name: str, tag: str) -> FiguresByTag:
-    """The values of the figures with a name, by one of their tags."""
+    """Return the values of the statistics called ``name``, keyed by the value of ``tag``."""
     return {one.tags[tag]: one.values for one in figures if one.name == name}
 
 
 class _Page(Collector):
-    """Metrics for an encoder, with those of the process, whose files are read in its thread."""
+    """A collector of the given metrics plus the process metrics, which are read in the encoder's thread."""
 
     def __init__(self, found: Iterable[Metric]) -> None:
         self._found = found
@@ -119,5 +119,5 @@ def _encoder(accept: str) -> tuple[Callable[[Collector], bytes], str]:
     try:
         return choose_encoder(accept)
     except (TypeError, ValueError):
-        # The library compares a version that is no number.
+        # The client library raises an exception if the version in the Accept header is not numeric.
         return generate_latest, CONTENT_TYPE_PLAIN_0_0_4

@@ -1,6 +1,6 @@
-"""The metrics of version 0.1.0 that have other names now, for dashboards and alerts made for them.
+"""Metrics that were renamed after version 0.1.0, exported under their old names for existing dashboards.
 
-These names are part of the compatibility promise and must not be removed.
+These names are covered by the compatibility guarantee and must not be removed.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _SERVICES = (
 
 
 def released_families(counted: FiguresByTag, peers: FiguresByTag) -> Iterator[Metric]:
-    """All of them, as gauges whose labels say what they count; ``counted`` has the figures of all services."""
+    """Yield the metrics of version 0.1.0 as labelled gauges, from the statistics of all services and peers."""
     writes = counted["write"]
     outcomes = {"ok": "writeOk", "partial": "writePartial", "error": "writeError", "unknown": "writeTimeout"}
     places = {"local": "pointReqLocal", "remote": "pointReqRemote"}

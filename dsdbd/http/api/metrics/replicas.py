@@ -1,4 +1,4 @@
-"""Metrics of what keeps replicas equal: hints, repair, and copies of shards."""
+"""Metrics for hinted handoff, anti-entropy repair and shard transfers."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def hint_families(services: Services, counted: Mapping[str, float]) -> Iterator[Metric]:
-    """Hints for other nodes; ``counted`` are the figures of ``handoff``."""
+    """Yield the hinted handoff metrics, from the ``handoff`` statistics in ``counted``."""
     node, settings = services.node, services.node.config.hinted_handoff
     yield counter(
         "dsdb_hints_stored_total", "Writes and deletions stored for a node that missed them.", counted["kept"]
@@ -50,7 +50,7 @@ def hint_families(services: Services, counted: Mapping[str, float]) -> Iterator[
 
 
 def repair_families(counted: Mapping[str, float]) -> Iterator[Metric]:
-    """Comparisons of this node's replicas with others; from the figures of ``antiEntropy``."""
+    """Yield the anti-entropy repair metrics, from the ``antiEntropy`` statistics."""
     yield counter("dsdb_repair_comparisons_total", "Comparisons of a replica with another one.", counted["compared"])
     yield counter("dsdb_repair_differences_total", "Comparisons that found a difference.", counted["different"])
     yield counter("dsdb_repair_failures_total", "Comparisons and repairs that failed.", counted["failed"])
@@ -61,7 +61,7 @@ def repair_families(counted: Mapping[str, float]) -> Iterator[Metric]:
 
 
 def copy_families(counted: Mapping[str, float]) -> Iterator[Metric]:
-    """Copies of whole shards to this node; from the figures of ``transfer``."""
+    """Yield the metrics of shard transfers to this node, from the ``transfer`` statistics."""
     yield counter("dsdb_copy_shards_total", "Shards copied to this node.", counted["shards"])
     yield counter("dsdb_copy_files_total", "Files copied to this node.", counted["files"])
     yield counter("dsdb_copy_bytes_total", "Bytes copied to this node.", counted["bytes"])

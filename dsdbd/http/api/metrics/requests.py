@@ -1,4 +1,4 @@
-"""Metrics of what clients send: HTTP requests, writes, points and queries."""
+"""Metrics for client traffic: HTTP requests, writes, points and queries."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def request_families(http: Mapping[str, float]) -> Iterator[Metric]:
-    """Requests of clients as HTTP saw them; ``http`` are the figures of ``httpd``."""
+    """Yield the HTTP request metrics, from the ``httpd`` statistics."""
     yield gauge("dsdb_http_active_requests", "Requests of clients that are being answered now.", http["reqActive"])
     yield counter(
         "dsdb_http_login_failures_total", "Requests refused with 401: no user or a wrong password.", http["authFail"]
@@ -40,7 +40,7 @@ def request_families(http: Mapping[str, float]) -> Iterator[Metric]:
 
 
 def write_families(writes: Mapping[str, float]) -> Iterator[Metric]:
-    """Writes as this node, their coordinator, ended them; from the figures of ``write``."""
+    """Yield the metrics of the writes that this node coordinated, from the ``write`` statistics."""
     yield counters(
         "dsdb_writes_total",
         "Writes that this node coordinated: ok, partial (some of their points were dropped), error (nothing was "
@@ -62,7 +62,7 @@ def write_families(writes: Mapping[str, float]) -> Iterator[Metric]:
 
 
 def top_families(figures: Iterable[Figures]) -> Iterator[Metric]:
-    """Which measurements and writers have the most points now, ten of each."""
+    """Yield the ten measurements and the ten writers with the highest current write rates."""
     measurements, writers = (
         {tuple(one.tags.values()): one.values["pointsPerSecond"] for one in figures if one.name == name}
         for name in ("topMeasurements", "topWriters")
@@ -82,7 +82,7 @@ def top_families(figures: Iterable[Figures]) -> Iterator[Metric]:
 
 
 def query_families(queries: Mapping[str, float]) -> Iterator[Metric]:
-    """Queries of clients at this node; from the figures of ``queryExecutor``."""
+    """Yield the metrics of client queries on this node, from the ``queryExecutor`` statistics."""
     yield gauge("dsdb_queries_running", "Queries that run now.", queries["queriesActive"])
     yield SummaryMetricFamily(
         "dsdb_query_seconds",

@@ -1,4 +1,4 @@
-"""Metrics of what a node stores: its disks, its storage engine, and the databases on it."""
+"""Storage metrics for a node: its disks, storage engine and databases."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def disk_families(disks: FiguresByTag) -> Iterator[Metric]:
-    """Space on the file systems of the node's directories, at their last check."""
+    """Yield the most recently measured disk space of each of the node's directories."""
     yield gauges(
         "dsdb_disk_free_bytes",
         "Free space on the disk of each directory: meta, data, wal, hh.",
@@ -38,7 +38,7 @@ def disk_families(disks: FiguresByTag) -> Iterator[Metric]:
 
 
 def store_families(stats: Mapping[str, float]) -> Iterator[Metric]:
-    """The storage engine; from the figures of ``storage``."""
+    """Yield the storage engine metrics, from the ``storage`` statistics."""
     yield counter("dsdb_storage_writes_total", "Batches of points stored here.", stats["writes"])
     yield counter("dsdb_storage_points_total", "Points stored here, also for other nodes.", stats["rows"])
     yield counters(
@@ -87,7 +87,7 @@ def series_families(rejected_points: Mapping[str, int], limit: int) -> Iterator[
 
 
 def database_families(figures: Sequence[Figures]) -> Iterator[Metric]:
-    """What this node stores of each database; other nodes may have replicas of the same."""
+    """Yield per-database metrics for the data on this node. Other nodes may store replicas of the same data."""
     databases = {one.tags["database"]: one.values for one in figures if one.name == "database"}
     sizes = dict.fromkeys(databases, 0.0)
     for one in figures:

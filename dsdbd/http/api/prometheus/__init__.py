@@ -1,1 +1,1 @@
-"""What Prometheus sends: ``remote_write`` stores samples, ``remote_read`` gives them back."""
+"""The Prometheus remote storage API: ``remote_write`` stores samples, and ``remote_read`` returns them."""

@@ -1,4 +1,4 @@
-"""``POST /api/v1/prom/read``: gives Prometheus the samples of the past that it asks for."""
+"""``POST /api/v1/prom/read``: returns historical samples to Prometheus."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 
 class RemoteReadHandler:
-    """Answers each query with a SELECT, which reads all shards wherever they are."""
+    """Executes each remote read query as a SELECT across all shards in the cluster."""
 
     def __init__(self, services: Services, auth: Authorizer, catch_up: MetadataCatchUp) -> None:
         self._services = services
@@ -46,7 +46,7 @@ class RemoteReadHandler:
         self._answers.fit_into(services.node.memory, Share.QUERIES)
 
     async def __call__(self, request: web.Request) -> web.StreamResponse:
-        """Answer with raw samples, whatever other forms the request accepts."""
+        """Respond with raw samples, regardless of which other response types the request accepts."""
         await self._catch_up.catch_up()
         user = await self._auth.user_of(request, {})
         params = as_meant(request.query)
@@ -65,7 +65,7 @@ class RemoteReadHandler:
             )
 
     async def _policy(self, database: str, name: str) -> RetentionPolicy:
-        """The retention policy, also where this node learns of it only now. Raises NotFound."""
+        """Return the retention policy, refreshing the metadata if it is not known locally. Raises NotFound."""
         try:
             return lookups.policy(self._node.metadata.state, database, name)
         except NotFound:
@@ -76,7 +76,7 @@ class RemoteReadHandler:
     async def _answer(
         self, request: web.Request, query: Query, database: str, policy: RetentionPolicy, hold: Hold
     ) -> QueryResult:
-        """The series of a query. Raises RequestError where they are too many."""
+        """Return the series that match a query. Raises RequestError if the result is too large."""
         result, cancelled = QueryResult(), Cancellation()
         measurements = query.measurements(name for name, fields in policy.schema.items() if "value" in fields)
         if not measurements:
@@ -100,7 +100,7 @@ class RemoteReadHandler:
 
 
 def _add(result: QueryResult, part: AnswerPart) -> int:
-    """Add the rows of a part; returns their size in bytes."""
+    """Add the rows of ``part`` to ``result``, and return their size in bytes."""
     size_bytes = 0
     for rows in iterate_series(part.series):
         times, values = rows.data

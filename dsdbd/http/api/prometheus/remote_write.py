@@ -1,6 +1,6 @@
-"""``POST /api/v1/prom/write``: samples of Prometheus, vmagent and others, in both versions of remote write.
+"""``POST /api/v1/prom/write``: stores samples from Prometheus, vmagent and others (remote write 1.0 and 2.0).
 
-After 5xx they send the same again, after 4xx never; both write the sentence to their log.
+Senders retry after a 5xx status but never after a 4xx status. In both cases they log the error message.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ if TYPE_CHECKING:
     Read = Callable[[bytes], RemoteWrite]
 
 _FIRST, _SECOND = "prometheus.WriteRequest", "io.prometheus.write.v2.Request"
-"""The names of the messages, which the Content-Type may have."""
+"""The protobuf message names that the Content-Type header may specify, for remote write 1.0 and 2.0."""
 _LABELS_FRACTION = 0.1
-"""The part of the memory for caches that holds label sets."""
+"""The fraction of the cache memory budget that is used for label sets."""
 _WRITTEN = "X-Prometheus-Remote-Write-{}-Written"
 
 
 class RemoteWriteHandler:
-    """Serves the route. ``packed``: the format of a body of the first version that is not unpacked yet."""
+    """Serves remote write requests. ``packed`` is the format of a version 1.0 body that is still compressed."""
 
     def __init__(self, write: WriteHandler, limit_bytes: Callable[[], int], memory: MemoryBudget) -> None:
         reader = RemoteWriteReader(min(MAX_KNOWN_LABELS_BYTES, memory.limit_bytes(Share.CACHES, _LABELS_FRACTION)))
@@ -58,7 +58,7 @@ class RemoteWriteHandler:
 
 
 def _message_name(request: web.Request) -> str:
-    """The message in the body, as the headers say. Raises UnsupportedFormat."""
+    """Return the name of the protobuf message that the request headers specify. Raises UnsupportedFormat."""
     encoding = request.headers.get("Content-Encoding", "snappy")
     if encoding.lower() != "snappy":
         raise UnsupportedFormat(f'Content-Encoding "{encoding}" is not supported here; use snappy')
@@ -72,7 +72,7 @@ def _message_name(request: web.Request) -> str:
 
 
 class _RemoteWriteFormat(BodyFormat):
-    """One version of remote write."""
+    """The body format of one version of the remote write protocol."""
 
     packed = "snappy"
     inline_bytes = INLINE_BYTES
@@ -81,18 +81,21 @@ class _RemoteWriteFormat(BodyFormat):
         self._read = read
 
     def target(self, params: Mapping[str, str]) -> Target:
-        """Where the points are stored; their times are milliseconds in any case. Raises RequestError."""
+        """Return the write target, ignoring ``precision`` because timestamps are in milliseconds.
+
+        Raises RequestError.
+        """
         return target_of({**params, "precision": ""})
 
     def read(self, body: bytes, content_type: str, target: Target, now_ns: int) -> RemoteWrite:
-        """The points of an unpacked body. Raises RequestError."""
+        """Parse the points in a decompressed body. Raises RequestError."""
         del content_type, target, now_ns
         return self._read(body)
 
     def answer(
         self, request: web.Request, target: Target, parsed: Parsed, dropped: list[DroppedPoints]
     ) -> web.StreamResponse:
-        """204, or which series were refused; the headers of the second version say how many samples were stored."""
+        """Return 204 or an error that lists the rejected series, with the number of stored samples in the headers."""
         del target
         assert isinstance(parsed, RemoteWrite)
         lost = sum(drop.count for drop in dropped)
@@ -106,5 +109,5 @@ class _RemoteWriteFormat(BodyFormat):
         return response
 
     def check(self, parsed: Parsed, dropped: list[DroppedPoints]) -> None:
-        """As for every write, but for infinite values: senders could not do without them the next time either."""
+        """Raise an error for rejected points, but ignore infinite values, which senders cannot avoid sending."""
         raise_refused(replace(parsed, conflict_count=0) if parsed.conflict_count else parsed, dropped)

@@ -1,1 +1,1 @@
-"""``/sql``: ``request`` reads what is asked, ``handler`` has it run and sends the rows while they are made."""
+"""The ``/sql`` endpoint: ``request`` parses a request, and ``handler`` runs it and streams the rows."""

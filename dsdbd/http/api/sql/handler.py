@@ -1,4 +1,4 @@
-"""SqlHandler: has a statement in SQL run, and sends its rows while they are made."""
+"""Runs an SQL statement and streams its rows to the client."""
 
 from __future__ import annotations
 
@@ -36,13 +36,16 @@ log = structlog.get_logger("query")
 
 
 class StatementEnded(RequestError):
-    """A statement was killed or took too long; as RequestError, because the same one may end so again."""
+    """A statement was killed or timed out. This is a client error, because a retry may fail in the same way."""
 
     code = "query_cancelled"
 
 
 class _ErrorBody(msgspec.Struct, omit_defaults=True):
-    """``position``: the character of the statement that the error is about, from 1; ``line``: the line it is in."""
+    """The JSON body of an SQL error.
+
+    ``position`` is the 1-based character offset of the error in the statement, and ``line`` is its line number.
+    """
 
     error: str
     code: str
@@ -62,7 +65,7 @@ class SqlHandler:
         self._catch_up = catch_up
 
     async def __call__(self, request: web.Request) -> web.StreamResponse:
-        """Answer a request; the statement ends when the client goes away."""
+        """Handle an SQL request. The statement is cancelled if the client disconnects."""
         await self._catch_up.catch_up()
         if self._auth.enabled and not self._auth.has_admin:
             raise Forbidden("create admin user first or disable authentication")
@@ -86,7 +89,7 @@ class SqlHandler:
 
     async def _answer(self, request: web.Request, asked: SqlRequest, session: SqlSession) -> web.StreamResponse:
         body = BlockResponse(AiohttpClient(request), CONTENT_TYPES[asked.format], packs=asked.format != "parquet")
-        # Loaded with the first statement, as DuckDB is.
+        # Imported lazily with the first statement, like DuckDB.
         from dsdbd.sql.output import DOCUMENTS, SpreadsheetTable
 
         escaped = asked.format == "csv" and asked.escape_formulas
@@ -101,7 +104,7 @@ class SqlHandler:
         told = _told(failure, asked.text)
         if body.is_begun:
             log.warning("query failed while its answer was being sent", error=failure.message)
-            # People see the reason in the answer; programs notice that the connection is broken off.
+            # Append the error for human readers, then abort the connection so that client libraries detect the failure.
             await body.write(document.failure(msgspec.to_builtins(told)))
             raise failure
         response = error_response(failure, request)
@@ -126,7 +129,7 @@ class SqlHandler:
 
 
 def _told(error: DSDBError, text: str) -> _ErrorBody:
-    """What the client gets to know."""
+    """Return the error body for the client, including the position of the error in the statement."""
     position = error.position if isinstance(error, SqlError) else 0
     line = text.count("\n", 0, position - 1) + 1 if position else 0
     return _ErrorBody(visible_in_json(error.message), error.code, position, line)

@@ -1,4 +1,4 @@
-"""What a request to ``/sql`` asks for, from its URL, its body and its Accept header."""
+"""Parses a ``/sql`` request from its URL, body and Accept header."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ CONTENT_TYPES = {
     "arrow": ARROW,
     "parquet": "application/vnd.apache.parquet",
 }
-"""The formats of an answer."""
+"""The content type of each response format."""
 _ACCEPTED = {content_type: name for name, content_type in CONTENT_TYPES.items()} | {
     "application/csv": "csv",
     "application/jsonl": "jsonl",
@@ -36,9 +36,11 @@ _NULL = msgspec.Raw(b"null")
 
 
 class SqlRequest(msgspec.Struct, frozen=True):
-    """``parameters``: the values of ``$1``, ``$2`` … or of ``$name``. ``unit_ns``: of times as numbers; 0 for text.
+    """A parsed ``/sql`` request.
 
-    ``shards``: the only ones to read; none for all.
+    ``parameters`` holds the values of ``$1``, ``$2`` … or ``$name``. ``unit_ns`` is the unit of numeric timestamps, or
+    0 to format timestamps as strings. ``shards`` restricts the query to the given shards; an empty set means all
+    shards.
     """
 
     text: str
@@ -52,7 +54,7 @@ class SqlRequest(msgspec.Struct, frozen=True):
 
 
 class _Body(msgspec.Struct, forbid_unknown_fields=True):
-    """A request as JSON."""
+    """The JSON body of a ``/sql`` request."""
 
     q: str = ""
     db: str = ""
@@ -86,7 +88,7 @@ async def read_request(request: web.Request, form: Mapping[str, str]) -> SqlRequ
             text = body.q
             parameters = parameters if body.params == _NULL else _parameters(body.params)
         elif not is_form or b"=" not in b"".join(content.split(None, 1)[:1]):
-            # curl -d sends any text as a form.
+            # curl -d labels any body as a form, even plain SQL.
             text = text_of(content)
     if len(text) > MAX_QUERY_CHARS:
         raise BodyTooLarge(
@@ -137,7 +139,7 @@ def _parameters(document: bytes | msgspec.Raw) -> list[Any] | dict[str, Any]:
 
 
 def _shards(text: str) -> frozenset[int]:
-    """The numbers of shards in a list such as ``4,7``."""
+    """Parse a comma-separated list of shard IDs, such as ``4,7``."""
     _check_size("shards", len(text))
     try:
         return frozenset(int(number) for number in text.split(",")) if text else frozenset()
@@ -146,7 +148,7 @@ def _shards(text: str) -> frozenset[int]:
 
 
 def _format(name: str, accept: str) -> str:
-    """The parameter, else what the Accept header names; JSON for any other."""
+    """Return the response format from the ``format`` parameter or the Accept header. The default is JSON."""
     if not name:
         return _ACCEPTED.get(accept.partition(";")[0].strip().lower(), "json")
     wanted = name.strip().lower()

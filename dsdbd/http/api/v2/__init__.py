@@ -1,6 +1,6 @@
-"""What clients of InfluxDB 2.x ask for, as InfluxDB 1.12 answers them: a bucket is a database and a retention policy.
+"""The InfluxDB 2.x compatibility API, as in InfluxDB 1.12: a bucket is a database plus a retention policy.
 
-``bucket_name`` reads the name of a bucket, ``bucket`` says how a policy looks as one, ``delete_predicate`` turns a
-deletion into a DELETE of InfluxQL; these are pure. ``handlers`` serves the routes; ``/api/v2/write`` is in
-``dsdbd.http.api.write``.
+``bucket_name`` parses bucket names, ``bucket`` represents a retention policy as a bucket, and ``delete_predicate``
+translates a delete request into an InfluxQL DELETE. These three modules perform no I/O. ``handlers`` serves the routes,
+except ``/api/v2/write``, which is in ``dsdbd.http.api.writes``.
 """

@@ -1,4 +1,4 @@
-"""A retention policy as a bucket of InfluxDB 2.x, and the statements that make and change one. Pure."""
+"""Maps retention policies to InfluxDB 2.x buckets, and bucket requests to statements. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -13,21 +13,21 @@ if TYPE_CHECKING:
     from dsdbd.meta.state.meta_state import Database, RetentionPolicy
 
 ORGANIZATION_ID = "0000000000000001"
-"""There are no organizations; clients want the id of one before they make a bucket."""
+"""A placeholder: DSDB has no organizations, but clients need an organization ID to create a bucket."""
 _SECOND_NS = 10**9
 
 
 class RetentionRule(msgspec.Struct, frozen=True, rename="camel"):
-    """How long a bucket keeps points; 0 seconds: for ever."""
+    """How long a bucket retains points; 0 seconds means forever."""
 
     every_seconds: int = 0
     shard_group_duration_seconds: int = 0
-    """0: chosen by the retention."""
+    """If 0, the shard group duration is derived from the retention period."""
     type: str = "expire"
 
 
 class Bucket(msgspec.Struct, frozen=True, rename="camel"):
-    """A bucket in an answer."""
+    """A bucket as it appears in a response."""
 
     id: str
     name: str
@@ -39,9 +39,9 @@ class Bucket(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class BucketOrder(msgspec.Struct, frozen=True, rename="camel"):
-    """A bucket that a client wants to make or change. ``None``: nothing said about the retention.
+    """A request to create or update a bucket. ``retention_rules`` is None if the client did not specify any.
 
-    Clients also send ``rp``, always "0".
+    Clients also send ``rp``, which is always "0" and is ignored.
     """
 
     name: str = ""
@@ -49,12 +49,12 @@ class BucketOrder(msgspec.Struct, frozen=True, rename="camel"):
 
     @property
     def rule(self) -> RetentionRule:
-        """The first rule; for ever without one."""
+        """The first retention rule, or infinite retention if there are no rules."""
         return self.retention_rules[0] if self.retention_rules else RetentionRule()
 
 
 def bucket_of(database: str, policy: RetentionPolicy, name: str = "") -> Bucket:
-    """The bucket of a policy, by the name that a client knows it by; without one it is ``database/policy``."""
+    """Return the bucket for a retention policy, named ``name`` or, by default, ``database/policy``."""
     bucket_id = f"{database}/{policy.name}"
     seconds = (policy.duration_ns // _SECOND_NS, policy.shard_group_duration_ns // _SECOND_NS)
     return Bucket(bucket_id, name or bucket_id, policy.name, (RetentionRule(*seconds),))
@@ -63,9 +63,10 @@ def bucket_of(database: str, policy: RetentionPolicy, name: str = "") -> Bucket:
 def creation(
     order: BucketOrder, database: str, policy: str, existing: Database | None
 ) -> ast.CreateDatabase | ast.CreateRetentionPolicy:
-    """The statement that makes a bucket: a database with this policy, or one more policy of a database.
+    """Return the statement that creates a bucket: a new database, or a new retention policy in an existing one.
 
-    The policy gets as many copies as the default policy of the database; it is the default one where there is none.
+    A new retention policy inherits the replication factor of the database's default retention policy. It becomes the
+    default if the database has none.
     """
     duration_ns, shard_ns = order.rule.every_seconds * _SECOND_NS, order.rule.shard_group_duration_seconds * _SECOND_NS
     if existing is None or not existing.policies:
@@ -77,6 +78,6 @@ def creation(
 
 
 def change(order: BucketOrder, database: str, policy: str) -> ast.AlterRetentionPolicy:
-    """The statement that changes how long a bucket keeps its points."""
+    """Return the statement that changes a bucket's retention period."""
     shard_ns = order.rule.shard_group_duration_seconds * _SECOND_NS
     return ast.AlterRetentionPolicy(policy, database, order.rule.every_seconds * _SECOND_NS, None, shard_ns)

@@ -1,4 +1,4 @@
-"""Reads the names of buckets, and the parameters of the write API of InfluxDB 2.x. Pure."""
+"""Parses bucket names and the parameters of the InfluxDB 2.x write API. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ _PRECISIONS = ("", "ns", "us", "ms", "s")
 
 
 def split_bucket(bucket: str) -> tuple[str, str]:
-    """Database and retention policy of ``database/policy``; without a slash the policy is empty: the default one.
+    """Split ``database/policy`` into its parts. Without a slash, the retention policy is empty (the default).
 
-    Raises NotFound for a name without a database, in the words of InfluxDB 1.8.
+    Raises NotFound, with InfluxDB 1.8's message, if the name does not include a database.
     """
     database, slash, policy = bucket.partition("/")
     if not database and slash:
@@ -26,9 +26,9 @@ def split_bucket(bucket: str) -> tuple[str, str]:
 
 
 def write_params(params: Mapping[str, str]) -> dict[str, str]:
-    """The parameters of ``/write`` for those of ``/api/v2/write``; ``org`` and ``orgID`` are ignored.
+    """Translate ``/api/v2/write`` parameters into ``/write`` parameters, ignoring ``org`` and ``orgID``.
 
-    Raises RequestError for another precision than ns, us, ms, s, and NotFound as ``split_bucket`` does.
+    Raises RequestError if the precision is not ns, us, ms or s, and NotFound if the bucket name has no database.
     """
     precision = params.get("precision", "")
     if precision not in _PRECISIONS:

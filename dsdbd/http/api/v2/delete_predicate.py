@@ -1,4 +1,4 @@
-"""Turns a deletion of InfluxDB 2.x, a range of time and a predicate, into a DELETE of InfluxQL. Pure."""
+"""Translates an InfluxDB 2.x delete request (time range and predicate) into InfluxQL. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 _MEASUREMENT = "_measurement"
 _NO_TAGS = ("_field", "_time", "_value", "time")
-"""Names with a meaning of their own in InfluxDB 2.x; read as tags they would delete nothing, without an error."""
+"""Names that are reserved in InfluxDB 2.x. If they were treated as tags, the delete would silently match nothing."""
 
 
 class DeleteOrder(msgspec.Struct, frozen=True):
@@ -29,9 +29,9 @@ class DeleteOrder(msgspec.Struct, frozen=True):
 
 
 def deletion(order: DeleteOrder) -> ast.Delete:
-    """The statement that deletes what the order says: from ``start``, up to and without ``stop``.
+    """Return the DELETE statement for a request, from ``start`` (inclusive) to ``stop`` (exclusive).
 
-    Raises RequestError, which begins as in InfluxDB 1.12, for anything that could be misunderstood.
+    Raises RequestError, with the same message prefix as InfluxDB 1.12, if the request is invalid or ambiguous.
     """
     start_ns, stop_ns = _time(order.start, "start"), _time(order.stop, "stop")
     if start_ns >= stop_ns:
@@ -79,14 +79,14 @@ def _parsed(predicate: str) -> ast.Expr:
 
 
 def _comparisons(expr: ast.Expr, predicate: str) -> Iterator[tuple[str, str]]:
-    """Names with the values that they have to have, all of them."""
+    """Yield the (name, value) pair of each equality comparison in a conjunction."""
     match expr:
         case ast.ParenExpr(inner):
             yield from _comparisons(inner, predicate)
         case ast.BinaryExpr("AND", lhs, rhs):
             yield from _comparisons(lhs, predicate)
             yield from _comparisons(rhs, predicate)
-        # InfluxDB 2.x has texts in double quotes, which are names in InfluxQL.
+        # InfluxDB 2.x puts strings in double quotes, which InfluxQL parses as identifiers.
         case ast.BinaryExpr("=", ast.VarRef(name, None), ast.VarRef(value, None) | ast.StringLiteral(value)):
             if name in _NO_TAGS:
                 raise RequestError(f"delete - the predicate may name _measurement and tags, not {name}: {predicate}")

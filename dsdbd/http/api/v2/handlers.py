@@ -1,6 +1,6 @@
-"""``/api/v2/buckets``, ``/api/v2/orgs`` and ``/api/v2/delete``: what clients of InfluxDB 2.x do besides writing.
+"""The InfluxDB 2.x endpoints other than writes: ``/api/v2/buckets``, ``/api/v2/orgs`` and ``/api/v2/delete``.
 
-Each request is a statement of InfluxQL, with its privileges, its line in the log and its effect on the cluster.
+Each request is translated into an InfluxQL statement, and is authorized, logged and executed like that statement.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ if TYPE_CHECKING:
 _Order = TypeVar("_Order")
 _MAX_BODY_BYTES = 64 << 10
 _PAGE = 100
-"""Buckets of an answer where the client names no limit, as in InfluxDB 1.12."""
+"""The default number of buckets per response, as in InfluxDB 1.12."""
 
 
 class V2Routes:
-    """Serves the routes on any node."""
+    """The InfluxDB 2.x bucket, organization and delete endpoints, which any node can serve."""
 
     def __init__(self, services: Services, auth: Authorizer, catch_up: MetadataCatchUp) -> None:
         self._services = services
@@ -49,7 +49,7 @@ class V2Routes:
         self._catch_up = catch_up
 
     def routes(self) -> list[web.RouteDef]:
-        """Their routes; the id of a bucket has a slash, which most clients encode."""
+        """Return the routes. A bucket ID contains a slash, which most, but not all, clients percent-encode."""
         return [
             web.get("/api/v2/orgs", self._organizations),
             web.get("/api/v2/buckets", self._list),
@@ -65,7 +65,7 @@ class V2Routes:
         return await self._auth.user_of(request, {})
 
     async def _organizations(self, request: web.Request) -> web.StreamResponse:
-        """The organization that the client asks for: whatever its name, it is there."""
+        """Return a placeholder organization with whatever name and ID the client requested."""
         await self._user(request)
         asked = request.query
         found = {"id": asked.get("orgID") or ORGANIZATION_ID, "name": asked.get("org") or "default"}
@@ -82,7 +82,7 @@ class V2Routes:
             try:
                 found = [self._bucket(user, wanted)]
             except NotFound:
-                # Clients make the bucket when the list is empty, and stop at a 404.
+                # Clients create the bucket if the list is empty, but fail on a 404.
                 found = []
             return json_response({"links": {"self": request.path_qs}, "buckets": found})
         databases = self._node.metadata.state.databases
@@ -104,13 +104,13 @@ class V2Routes:
         return json_response(self._bucket(await self._user(request), request.match_info["bucket"]))
 
     def _bucket(self, user: str | None, name: str) -> Bucket:
-        """The bucket of that name. Raises Forbidden, and NotFound."""
+        """Return the bucket called ``name``. Raises Forbidden or NotFound."""
         database, policy = split_bucket(name)
         self._auth.authorize(user, ast_show.ShowRetentionPolicies(database), database)
         return bucket_of(database, lookups.policy(self._node.metadata.state, database, policy), name)
 
     async def _create(self, request: web.Request) -> web.StreamResponse:
-        """Make a database with a policy, or a policy of a database that exists."""
+        """Create a bucket, as a new database or as a new retention policy in an existing database."""
         user = await self._user(request)
         order = await _order(request, BucketOrder, '{"name": "database/policy"}')
         database, policy = split_bucket(order.name)
@@ -120,7 +120,7 @@ class V2Routes:
         return json_response(bucket_of(database, made, order.name), status=201)
 
     async def _change(self, request: web.Request) -> web.StreamResponse:
-        """Change how long a bucket keeps its points."""
+        """Change a bucket's retention period."""
         user = await self._user(request)
         name = request.match_info["bucket"]
         bucket = self._bucket(user, name)
@@ -133,7 +133,7 @@ class V2Routes:
         return json_response(self._bucket(user, name))
 
     async def _drop(self, request: web.Request) -> web.StreamResponse:
-        """Drop the policy with its points; UNDROP brings it back."""
+        """Drop a bucket's retention policy and its points. UNDROP can restore them."""
         user = await self._user(request)
         name = request.match_info["bucket"]
         database, _ = split_bucket(name)
@@ -143,7 +143,7 @@ class V2Routes:
     # --- points
 
     async def _delete(self, request: web.Request) -> web.StreamResponse:
-        """Delete points of one bucket."""
+        """Delete points from a bucket."""
         user = await self._user(request)
         database, policy = split_bucket(request.query.get("bucket", ""))
         statement = deletion(await _order(request, DeleteOrder, '{"start": "2026-01-01T00:00:00Z", "stop": "…"}'))
@@ -164,7 +164,7 @@ class V2Routes:
         await self._runner.execute(statement, context)
 
     def _authorize(self, request: web.Request, user: str | None, statement: ast.Statement, database: str) -> None:
-        """Log a statement; raises Forbidden unless the user may run it."""
+        """Log a statement, and raise Forbidden unless the user may run it."""
         if self._node.config.data.query_log_enabled:
             remote, sent_id = request.remote or "-", header_text(request_id(request))
             log_statement(to_text(statement), database, user, remote, sent_id)
@@ -172,7 +172,7 @@ class V2Routes:
 
 
 async def refuse_unknown(request: web.Request) -> web.StreamResponse:
-    """Answer what else clients of InfluxDB 2.x and 3 ask for, such as sessions, tasks and SQL."""
+    """Reject requests for unsupported InfluxDB 2.x and 3 endpoints, such as sessions, tasks and SQL."""
     raise NotFound(
         f"{request.method} {request.path} is not known here: {LOGIN_HINT}, write to /api/v2/write or /api/v3/write_lp, "
         "manage /api/v2/buckets, and query with InfluxQL at /query"
@@ -180,7 +180,7 @@ async def refuse_unknown(request: web.Request) -> web.StreamResponse:
 
 
 async def _order(request: web.Request, kind: type[_Order], example: str) -> _Order:
-    """The body of a request. Raises RequestError."""
+    """Decode the JSON request body as ``kind``. Raises RequestError."""
     body = await read_body(request, _MAX_BODY_BYTES)
     try:
         return decode_json(body, kind)

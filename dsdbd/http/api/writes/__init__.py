@@ -1,1 +1,1 @@
-"""Writes over HTTP: ``handler`` serves them all; each kind of client has a ``BodyFormat``."""
+"""The HTTP write endpoints: ``handler`` serves all of them, with one ``BodyFormat`` per protocol."""

@@ -51,19 +51,22 @@ class _Write(msgspec.Struct):
 
 
 class _Queue:
-    """The writes that wait for one target. The byte budget of their requests limits them."""
+    """The pending writes for one target. The queue is bounded by the byte budget for request bodies."""
 
     __slots__ = ("current", "timer", "writes")
 
     def __init__(self) -> None:
         self.writes: deque[_Write] = deque()
         self.current: asyncio.Task[None] | None = None
-        """The task of the newest group. Two groups at a time would be half as large and need two syncs."""
+        """The task that stores the newest group.
+
+        Running two groups at once would halve their size and double the syncs.
+        """
         self.timer: asyncio.TimerHandle | None = None
 
 
 class WriteCoalescer:
-    """Groups writes by target. Use it on the event loop."""
+    """Groups concurrent writes by target. Must be used on the event loop."""
 
     def __init__(
         self,
@@ -72,7 +75,10 @@ class WriteCoalescer:
         stats: RequestStats,
         store_alone: Callable[[bytes, Target, str, int], Awaitable[None]],
     ) -> None:
-        """``store_alone`` takes a body, its target, its sender and its default timestamp, and raises its error."""
+        """Create a coalescer.
+
+        ``store_alone(body, target, sender, now_ns)`` stores a single body and raises on failure.
+        """
         self._now_ns = node.clock.now_ns
         self._intake = intake
         self._stats = stats
@@ -97,7 +103,7 @@ class WriteCoalescer:
             queue.timer = asyncio.get_running_loop().call_later(_MAX_WAIT_S, self._start, target, queue)
 
     async def store(self, target: Target, body: bytes, sender: str) -> None:
-        """Store a body as ``add`` does, and raise its error."""
+        """Queue a body with ``add``, wait until it is stored, and raise the error if the write fails."""
         result: asyncio.Future[BaseException | None] = asyncio.get_running_loop().create_future()
         self.add(target, body, sender, lambda error: None if result.done() else result.set_result(error))
         if (error := await result) is not None:
@@ -134,7 +140,7 @@ class WriteCoalescer:
                     del self._queues[target]
 
     async def _store_together(self, target: Target, group: list[_Write], size_bytes: int) -> Together:
-        """Store a group as one write. The requests have their results if this returns ``STORED``."""
+        """Store a group as one write. If the result is ``STORED``, every request's callback has been called."""
         unit_ns = PRECISION_NS[target.precision]
         rows: list[int] = []
 
@@ -175,7 +181,7 @@ class WriteCoalescer:
 
 
 def _after_unknown_outcome(error: Exception) -> Exception:
-    """Return the error of a body that its group may have stored, which must not claim that nothing is stored."""
+    """Adjust the error of a body that its group may have stored, so that it does not claim nothing was stored."""
     if not isinstance(error, DSDBError) or isinstance(error, OutcomeUnknown) or client_error(error).http_status < 500:
         return error
     return OutcomeUnknown(f"{error.message}; an earlier attempt may have stored the points, a retry is harmless")

@@ -1,4 +1,4 @@
-"""How clients write over HTTP: what the URL says, how the body is read, and what the answer is."""
+"""The formats of HTTP writes: how to interpret the URL parameters, parse the body and build the response."""
 
 from __future__ import annotations
 
@@ -24,23 +24,23 @@ if TYPE_CHECKING:
 
 
 class Target(NamedTuple):
-    """Where and how a write request stores its points, as its URL says."""
+    """Where and how to store the points of a write request, as specified by its URL."""
 
     database: str
     policy: str
     precision: str
     consistency: Consistency | None
     stores_rest: bool = True
-    """Whether the good lines are stored where others are refused."""
+    """Whether the valid lines are stored even if other lines are rejected."""
 
     @property
     def destination(self) -> Destination:
-        """Where the points go."""
+        """The database, retention policy and consistency level of the write."""
         return Destination(self.database, self.policy, self.consistency)
 
 
 def target_of(params: Mapping[str, str]) -> Target:
-    """The target of a request with these parameters. Raises RequestError in the words of InfluxDB 1.x."""
+    """Return the write target that the URL parameters specify. Raises RequestError with InfluxDB 1.x's messages."""
     database = params.get("db", "")
     if not database:
         raise RequestError("database is required")
@@ -51,10 +51,10 @@ def target_of(params: Mapping[str, str]) -> Target:
 
 
 class BodyFormat:
-    """Line protocol as clients of InfluxDB 1.x send it. Other formats say in what they differ.
+    """The line protocol format of InfluxDB 1.x clients. Other formats subclass it and override what differs.
 
-    ``packed``: how a body without a Content-Encoding is packed. ``inline_bytes``: size up to which ``read`` takes less
-    than a few milliseconds.
+    ``packed`` is the compression to assume if the request has no Content-Encoding header. ``inline_bytes`` is the
+    largest body that ``read`` can parse within a few milliseconds.
     """
 
     packed = "identity"
@@ -62,21 +62,21 @@ class BodyFormat:
 
     @property
     def is_line_protocol(self) -> bool:
-        """Whether the body, the errors and the response are those of ``/write``."""
+        """Whether this format has the same body, errors and response as ``/write``."""
         return type(self) in (BodyFormat, V2Format)
 
     def params(self, request: web.Request) -> Mapping[str, str]:
-        """The parameters under the names that ``/write`` has for them. Raises DSDBError."""
+        """Return the request's parameters under the names that ``/write`` uses. Raises DSDBError."""
         return as_meant(request.query)
 
     def target(self, params: Mapping[str, str]) -> Target:
-        """Where and how the points are stored. Raises RequestError."""
+        """Return the write target that the parameters specify. Raises RequestError."""
         return target_of(params)
 
     def read(self, body: bytes, content_type: str, target: Target, now_ns: int) -> Parsed:  # noqa: ARG002 - for others
-        """The points of an unpacked body; ``now_ns`` is the time of those without one. Any thread may call it.
+        """Parse the points in a decompressed body, using ``now_ns`` as the default timestamp. Thread-safe.
 
-        Raises RequestError where nothing in the body can be read.
+        Raises RequestError if the body as a whole cannot be parsed.
         """
         if body[:64].lstrip()[:1] == b"{":
             raise RequestError("JSON write protocol has been deprecated")
@@ -85,26 +85,26 @@ class BodyFormat:
     def answer(
         self, request: web.Request, target: Target, parsed: Parsed, dropped: list[DroppedPoints]
     ) -> web.StreamResponse:
-        """The answer to a body that was stored, as far as it could be read. Raises DSDBError."""
+        """Return the response after the valid points of a body have been stored. Raises DSDBError."""
         del target
         self.check(parsed, dropped)
         return no_content(request)
 
     def check(self, parsed: Parsed, dropped: list[DroppedPoints]) -> None:
-        """Raise PartialWrite for what was not stored, if the client has to learn of it, UnparsablePoints for all."""
+        """Raise PartialWrite if rejected points must be reported, or UnparsablePoints if no line could be parsed."""
         raise_refused(parsed, dropped)
 
     def refuse(self, request: web.Request, error: DSDBError) -> web.StreamResponse:
-        """The answer to a write that failed; an error that is raised is answered as everywhere."""
+        """Return the response for a failed write. By default, re-raise the error for the standard error handler."""
         del request
         raise error
 
 
 class V2Format(BodyFormat):
-    """The same from clients of InfluxDB 2.x, which name a bucket."""
+    """Line protocol from InfluxDB 2.x clients, which specify a bucket instead of a database."""
 
     def params(self, request: web.Request) -> Mapping[str, str]:
-        """As ``/write`` names them. Raises DSDBError."""
+        """Return the request's parameters under the names that ``/write`` uses. Raises DSDBError."""
         return v2.write_params(as_meant(request.query))
 
 

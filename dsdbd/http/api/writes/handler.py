@@ -1,4 +1,4 @@
-"""Serves writes in every format: 204 or the like once enough owners have the points on stable storage."""
+"""Handles HTTP writes in every format, and reports success once enough owners have stored the points durably."""
 
 from __future__ import annotations
 
@@ -37,11 +37,11 @@ if TYPE_CHECKING:
 log = structlog.get_logger("http")
 LINE_PROTOCOL = BodyFormat()
 NO_ADDRESS = "-"
-"""The address of a client whose connection has none."""
+"""The placeholder for a client whose connection has no remote address."""
 
 
 class WriteHandler:
-    """Checks who writes where, reads the body and stores its points."""
+    """Authorizes a write request, parses its body and stores its points."""
 
     def __init__(
         self, node: LocalNode, intake: Intake, auth: Authorizer, catch_up: MetadataCatchUp, stats: RequestStats
@@ -71,13 +71,13 @@ class WriteHandler:
         )
 
     def serve(self, body_format: BodyFormat) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
-        """The handler of a route that takes points in this format."""
+        """Return a route handler that accepts points in ``body_format``."""
 
         async def handler(request: web.Request) -> web.StreamResponse:
             try:
                 return await self._store(request, body_format)
             except DSDBError as error:
-                # With a status by which clients decide rightly whether to send the points again.
+                # Choose a status that lets clients decide correctly whether to retry the write.
                 return body_format.refuse(request, client_error(self.explain(error)))
 
         return handler
@@ -112,10 +112,10 @@ class WriteHandler:
         return body_format.answer(request, target, parsed, dropped)
 
     def accepted_sender(self, target: Target, head: HasCredentials, address: str, size_bytes: int) -> str | None:
-        """The sender of a write that may be stored without further checks: the user, or ``address`` without login.
+        """Return the sender of a write that needs no further checks: the user, or ``address`` if authentication is off.
 
-        Returns None if the body is too large, the database is missing, the user may not write to it, or only the
-        general path can decide, for example because the password has to be hashed first.
+        Returns None if the body is too large, the database does not exist, the user may not write to it, or only the
+        regular handler can decide, for example because the password has to be hashed first.
         """
         if size_bytes > self._fitting_body_bytes or size_bytes > self._node.config.http.max_body_size_bytes:
             return None
@@ -127,7 +127,7 @@ class WriteHandler:
         return user if user is not None and self._auth.may_write(user, target.database) else None
 
     async def store(self, body: bytes, target: Target, sender: str, body_format: BodyFormat = LINE_PROTOCOL) -> None:
-        """Store a body; raises the DSDBError with which the request is answered."""
+        """Store the points in a body. On failure, raise the DSDBError to send to the client."""
         if body_format.is_line_protocol and self.coalescer.accepts(body):
             await self.coalescer.store(target, body, sender)
         else:
@@ -145,12 +145,12 @@ class WriteHandler:
         content_type: str = "",
         now_ns: int | None = None,
     ) -> tuple[Parsed, list[DroppedPoints]]:
-        """Store the good points of a body; what was read and refused, and points that were dropped for another reason.
+        """Store the valid points in a body, and return the parse result and the points dropped after parsing.
 
-        ``now_ns`` is the timestamp of points that have none. Raises DSDBError if nothing is stored or the outcome is
+        ``now_ns`` is the timestamp for points that have none. Raises DSDBError if nothing is stored or the outcome is
         unknown.
         """
-        is_packed = body.startswith(GZIP_MAGIC)  # without the header that says so
+        is_packed = body.startswith(GZIP_MAGIC)  # gzip data sent without a Content-Encoding header
         default_ns = self._node.clock.now_ns() if now_ns is None else now_ns
 
         def read() -> Parsed:

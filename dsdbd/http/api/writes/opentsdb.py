@@ -1,4 +1,4 @@
-"""OpenTSDB's ``/api/put`` at the address of a ``[[opentsdb]]`` listener."""
+"""OpenTSDB's ``/api/put`` endpoint, served on the address of an ``[[opentsdb]]`` listener."""
 
 from __future__ import annotations
 
@@ -28,19 +28,19 @@ if TYPE_CHECKING:
 
 
 class PutFormat(BodyFormat):
-    """Data points as JSON; with ``?summary`` or ``?details`` the answer counts them, and names the refused ones."""
+    """OpenTSDB's JSON data points. ``?summary`` adds counts to the response; ``?details`` also lists rejections."""
 
     inline_bytes = INLINE_BYTES
 
     def read(self, body: bytes, content_type: str, target: Target, now_ns: int) -> Parsed:
-        """The points of a body. Raises RequestError."""
+        """Parse the points in a body. Raises RequestError."""
         del content_type, target, now_ns
         return decode_put(body)
 
     def answer(
         self, request: web.Request, target: Target, parsed: Parsed, dropped: list[DroppedPoints]
     ) -> web.StreamResponse:
-        """204, or 400 where points are refused; the summary has the same status but for 200."""
+        """Return 204 on success (200 if a summary was requested), or 400 if any points were rejected."""
         wants_details = "details" in request.query
         if not wants_details and "summary" not in request.query:
             return super().answer(request, target, parsed, dropped)
@@ -56,17 +56,17 @@ class PutFormat(BodyFormat):
 
 
 class PutHandler:
-    """Stores what comes to one listener. Like its lines, it asks for no user."""
+    """Handles ``/api/put`` for one listener. Like the telnet protocol, it does not authenticate clients."""
 
     def __init__(self, writes: WriteHandler, destination: Destination, limit_bytes: Callable[[], int]) -> None:
-        """``limit_bytes``: of a body."""
+        """Create the handler. ``limit_bytes`` returns the maximum size of a request body."""
         self._writes = writes
         self._target = Target(destination.database, destination.policy, "ns", destination.consistency)
         self._format = PutFormat()
         self._limit_bytes = limit_bytes
 
     async def __call__(self, request: web.Request) -> web.StreamResponse:
-        """Answer a request. Raises DSDBError."""
+        """Store the points in a request and return the response. Raises DSDBError."""
         refuse_other_site(request, {}, login_required=False, adds=True)
         sender = request.remote or NO_ADDRESS
         try:
@@ -80,7 +80,7 @@ class PutHandler:
 
 
 def _data_point(text: str) -> object:
-    """The refused data point as it came; as text where it was too long to keep."""
+    """Return a rejected data point as decoded JSON, or as a string if it was truncated."""
     try:
         return msgspec.json.decode(text)
     except msgspec.DecodeError:

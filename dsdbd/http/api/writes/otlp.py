@@ -1,4 +1,4 @@
-"""Metrics of OpenTelemetry over HTTP (OTLP), answered in the format of the request."""
+"""Receives OpenTelemetry metrics over HTTP (OTLP), and responds in the encoding of the request."""
 
 from __future__ import annotations
 
@@ -22,18 +22,19 @@ if TYPE_CHECKING:
 _PROTOBUF = "application/x-protobuf"
 _MOST_REASONS = 3
 _SHOWN_CHARS = 200
-"""Of a series, whose name may have 64 KB."""
+"""The maximum length of a series name in an error message. Series names can be up to 64 KB long."""
 
 
 class OtlpFormat(BodyFormat):
-    """The format; the classes of its messages are loaded with the first request."""
+    """The OTLP body format. The protobuf message classes are loaded with the first request."""
 
     inline_bytes = INLINE_BYTES
 
     def params(self, request: web.Request) -> Mapping[str, str]:
-        """As ``/write`` names them; the path may have the bucket, for senders that cannot add parameters.
+        """Return the request's parameters under the names that ``/write`` uses.
 
-        Traces and logs are refused with a status after which no sender repeats them.
+        The path may contain the bucket, for senders that cannot add URL parameters. Traces and logs are rejected with a
+        status that senders do not retry.
         """
         unknown = request.match_info.get("unknown")
         if unknown:
@@ -48,11 +49,11 @@ class OtlpFormat(BodyFormat):
         return params
 
     def target(self, params: Mapping[str, str]) -> Target:
-        """Where the points are stored. Raises RequestError."""
+        """Return the write target, ignoring the ``precision`` parameter. Raises RequestError."""
         return target_of({**params, "precision": ""})
 
     def read(self, body: bytes, content_type: str, target: Target, now_ns: int) -> Parsed:
-        """The points of a request in protobuf or JSON. Raises RequestError."""
+        """Parse the points in a protobuf or JSON request. Raises RequestError."""
         del target, now_ns
         from dsdbd.inputs.otlp.json_body import read_json
         from dsdbd.inputs.otlp.points import points_of
@@ -69,7 +70,7 @@ class OtlpFormat(BodyFormat):
     def answer(
         self, request: web.Request, target: Target, parsed: Parsed, dropped: list[DroppedPoints]
     ) -> web.StreamResponse:
-        """200, with the number of data points that were not stored, and why."""
+        """Return 200, with the number of rejected data points and the reasons if there are any."""
         del target
         count = parsed.error_count + parsed.conflict_count + sum(drop.count for drop in dropped)
         reasons = [f"{error.text[:_SHOWN_CHARS]}: {error.reason}" for error in (*parsed.errors, *parsed.conflicts)]
@@ -83,9 +84,9 @@ class OtlpFormat(BodyFormat):
         return web.Response(body=partial_success(count, message) if count else b"", content_type=_PROTOBUF)
 
     def refuse(self, request: web.Request, error: DSDBError) -> web.StreamResponse:
-        """The error as a ``Status`` of Google's, which the Collector writes into its log.
+        """Return the error as a ``google.rpc.Status`` message, which the OpenTelemetry Collector logs.
 
-        Senders in Python log the words behind the status of HTTP instead.
+        Python senders log the HTTP reason phrase instead, so the phrase also contains the error message.
         """
         response = error_response(error, request)
         response.set_status(error.http_status, header_text(error.message))

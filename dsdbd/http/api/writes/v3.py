@@ -1,4 +1,4 @@
-"""What the write API of InfluxDB 3 has of its own: units by name or guessed, and errors line by line."""
+"""The specifics of the InfluxDB 3 write API: named or auto-detected precisions, and per-line errors."""
 
 from __future__ import annotations
 
@@ -26,26 +26,26 @@ if TYPE_CHECKING:
     from dsdbd.model.line_protocol.parsed import LineError, Parsed
 
 GUESSED = "auto"
-"""The precision with which the unit of a time follows from its size."""
+"""The precision that infers the unit of each timestamp from its magnitude."""
 _UNITS = {"nanosecond": "ns", "microsecond": "us", "millisecond": "ms", "second": "s"}
 _GUESSES = ((5 * 10**9, 10**9), (5 * 10**12, 10**6), (5 * 10**15, 10**3))
-"""Times below the first number are of the unit with so many nanoseconds: seconds until 2128, and so on."""
+"""Pairs of (upper bound, nanoseconds per unit). For example, timestamps below 5e9 (the year 2128) are seconds."""
 
 
 class V3Format(BodyFormat):
-    """Line protocol from clients of InfluxDB 3, which learn of each refused line."""
+    """Line protocol from InfluxDB 3 clients, which expect an error entry for each rejected line."""
 
     def params(self, request: web.Request) -> Mapping[str, str]:
-        """As ``/write`` names them. Raises DSDBError."""
+        """Return the request's parameters under the names that ``/write`` uses. Raises DSDBError."""
         return write_params(as_meant(request.query))
 
     def target(self, params: Mapping[str, str]) -> Target:
-        """Where and how the points are stored. Raises RequestError."""
+        """Return the write target that the parameters specify. Raises RequestError."""
         target = target_of({**params, "precision": ""})
         return target._replace(precision=params["precision"], stores_rest=params["accept_partial"] != "false")
 
     def read(self, body: bytes, content_type: str, target: Target, now_ns: int) -> Parsed:
-        """The points of a body, with their units guessed where that is asked for."""
+        """Parse the points in a body, inferring the timestamp unit if the precision is ``auto``."""
         if target.precision != GUESSED:
             return super().read(body, content_type, target, now_ns)
         return with_guessed_units(super().read(body, content_type, target._replace(precision="ns"), now_ns))
@@ -53,7 +53,7 @@ class V3Format(BodyFormat):
     def answer(
         self, request: web.Request, target: Target, parsed: Parsed, dropped: list[DroppedPoints]
     ) -> web.StreamResponse:
-        """204, or the refused lines."""
+        """Return 204, or an error response that lists the rejected lines."""
         refused = sorted((*parsed.errors, *parsed.conflicts), key=attrgetter("line_number"))
         if refused:
             return json_response(refusal(refused, stored_rest=target.stores_rest), status=PartialWrite.http_status)
@@ -61,9 +61,9 @@ class V3Format(BodyFormat):
 
 
 def write_params(params: Mapping[str, str]) -> dict[str, str]:
-    """The parameters of ``/write`` for those of ``/api/v3/write_lp``; ``db`` may be ``database/policy``.
+    """Translate ``/api/v3/write_lp`` parameters into ``/write`` parameters; ``db`` may be ``database/policy``.
 
-    ``no_sync`` is ignored: an answer always means that the points are stored. Raises RequestError.
+    ``no_sync`` is ignored: a successful response always means that the points are durable. Raises RequestError.
     """
     database, policy = split_bucket(params["db"]) if params.get("db") else ("", "")
     precision = (params.get("precision") or GUESSED).lower()
@@ -82,7 +82,7 @@ def write_params(params: Mapping[str, str]) -> dict[str, str]:
 
 
 def with_guessed_units(parsed: Parsed) -> Parsed:
-    """Points whose times were read as nanoseconds, with the times that were meant."""
+    """Rescale timestamps that were parsed as nanoseconds, using the unit inferred from their magnitude."""
     return replace(
         parsed, points=tuple(structs.replace(part, time_ns=_guessed(part.time_ns)) for part in parsed.points)
     )
@@ -94,7 +94,7 @@ def _guessed(times: Int64s) -> Int64s:
 
 
 def refusal(refused: list[LineError], *, stored_rest: bool) -> dict[str, object]:
-    """The document that names the refused lines, in the words by which the clients of InfluxDB 3 recognize it."""
+    """Return the error document that lists the rejected lines, with the messages that InfluxDB 3 clients expect."""
     data = [
         {"original_line": line.text, "line_number": line.line_number, "error_message": line.reason} for line in refused
     ]
