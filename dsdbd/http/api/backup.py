@@ -117,7 +117,7 @@ class BackupRoutes:
             try:
                 wanted = await asyncio.to_thread(decode_json, body, Preparation)
             except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-                raise RequestError(f"the metadata of the backup cannot be read: {error}") from error
+                raise RequestError(f"invalid backup metadata: {error}") from error
             for database in wanted.databases:
                 log_operation(request, "restore", database=wanted.new_database or database.name, name=database.name)
             for user in wanted.users:
@@ -155,7 +155,7 @@ def _number(request: web.Request, name: str) -> int:
 def _token(request: web.Request) -> str:
     token = request.query.get("token", "")
     if token and (len(token) > 64 or not token.isascii() or not token.isalnum()):
-        raise RequestError("token is not one of this cluster")
+        raise RequestError("invalid backup token: this cluster did not issue it")
     return token
 
 

@@ -94,7 +94,7 @@ class BlockResponse(Generic[_Response]):
         except TimeoutError:
             log.warning("client stalled, connection closed", timeout_s=self._stall_timeout_s)
             self._client.abort()
-            raise ConnectionResetError("the client takes nothing of its answer") from None
+            raise ConnectionResetError("the client stopped reading the response") from None
 
     async def finish(self) -> _Response:
         """Send the rest of the body. A small body is sent in a single write, with a Content-Length header."""

@@ -78,7 +78,8 @@ class ClusterAdmin:
         await self._auth.require_admin(request)
         if not self._auth.enabled and not is_from_this_machine(request):
             raise Forbidden(
-                "without users only programs of this machine may do this: run the command on it, or switch users on"
+                "authentication is disabled, so only clients on the node's own host may do this: run the command "
+                "on that host, or enable authentication"
             )
 
     async def _order(self, request: web.Request) -> OperationRequest:
@@ -87,4 +88,4 @@ class ClusterAdmin:
         try:
             return decode_json(body, OperationRequest)
         except msgspec.MsgspecError as error:
-            raise RequestError(f'the order cannot be read: {error}; send {{"op": "drain", "node": 4}}') from error
+            raise RequestError(f'invalid operation request: {error}; send {{"op": "drain", "node": 4}}') from error

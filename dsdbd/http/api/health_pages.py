@@ -26,8 +26,8 @@ _UNIT_S = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, None: 1.0}
 _LONGEST_WAIT_S = 3600.0
 _POLL_S = 0.02
 _FLUX_REFUSAL = (
-    "Flux query service disabled: there is no Flux here. Use InfluxQL at /query; in Grafana choose the query language "
-    "InfluxQL for the data source"
+    "Flux query service disabled: DSDB does not support Flux. Use InfluxQL at /query; in Grafana, select "
+    "InfluxQL as the query language of the data source"
 )
 """The message starts with the error that InfluxDB 1.8 returns when Flux is disabled."""
 
@@ -132,5 +132,5 @@ def _seconds(text: str) -> float:
     """Parse a duration such as ``1s``, ``500ms`` or a plain number of seconds. Raises RequestError."""
     found = _WAIT.fullmatch(text)
     if found is None:
-        raise RequestError(f'wait_for_leader: "{text}" is no duration; write it as 1s or 500ms')
+        raise RequestError(f'wait_for_leader: invalid duration "{text}"; use a value such as 1s or 500ms')
     return min(float(found[1]) * _UNIT_S[found[2]], _LONGEST_WAIT_S)

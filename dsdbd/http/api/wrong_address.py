@@ -37,12 +37,12 @@ def routes(api: Iterable[web.RouteDef], refuse: Handler) -> list[web.RouteDef]:
 def where_the_api_is(config: Config, own_address: str) -> str:
     """Return the error message that directs a client from this node-to-node address to the API."""
     http = config.http
-    here = "this address is for the nodes of the cluster, not for clients"
+    here = "this address is for traffic between cluster nodes, not for clients"
     if not http.enabled:
-        return f"{here}; this node has no API for clients ([http] enabled is false), use another node"
+        return f"{here}; the client API is disabled on this node ([http] enabled is false), so use another node"
     host, port = split_address(http.bind_address)
     scheme = "https" if http.https_enabled else "http"
     if host and is_loopback(host):
-        reach = ", for programs on the same machine only ([http] bind-address)"
+        reach = ", for clients on the same host only ([http] bind-address)"
         return f"{here}; the API is at {scheme}://{join_address(host, port)}{reach}"
     return f"{here}; the API is at {scheme}://{join_address(host or split_address(own_address)[0], port)}"

@@ -95,7 +95,7 @@ class Authorizer:
         """Return the user that a bearer token identifies. Raises Unauthenticated if the token is invalid."""
         secret = self._node.config.http.shared_secret
         if not secret:
-            raise Unauthenticated(f"bearer auth disabled, there is no [http] shared-secret: {LOGIN_HINT}")
+            raise Unauthenticated(f"bearer auth disabled because [http] shared-secret is not set: {LOGIN_HINT}")
         # Imported lazily, because few clusters use bearer tokens.
         from dsdbd.http.auth.jwt_tokens import user_of_token
 

@@ -28,15 +28,17 @@ def parse_max_points(params: Mapping[str, str]) -> int:
     if text.isascii() and text.isdecimal() and len(text) < 10 and MIN_CURVE_POINTS <= int(text) <= MAX_CURVE_POINTS:
         return int(text)
     raise RequestError(
-        f'invalid max_points "{text[:20]}" (use a number from {MIN_CURVE_POINTS} to {MAX_CURVE_POINTS}: '
-        "the rows that a series may have; without it none is left out)"
+        f'invalid max_points "{text[:20]}" (use a number from {MIN_CURVE_POINTS} to {MAX_CURVE_POINTS}: the '
+        "maximum number of rows per series; omit it to get all rows)"
     )
 
 
 def _messages(thinner: SeriesThinner, max_points: int) -> _Messages:
     if not thinner.has_thinned:
         return ()
-    return (("info", f"thinned to max_points={max_points}: the smallest and largest values of equal spans of time"),)
+    return (
+        ("info", f"thinned to max_points={max_points}: showing the minimum and maximum values of equal time intervals"),
+    )
 
 
 async def thin_series(

@@ -73,7 +73,7 @@ class QueryHandler:
         self._catch_up = catch_up
         self._auth = auth
         self._login = FormLogin(auth, self._node.memory)
-        self._msgpack_bytes = ByteBudget(MAX_MSGPACK_BYTES_HELD, "answers in MessagePack")
+        self._msgpack_bytes = ByteBudget(MAX_MSGPACK_BYTES_HELD, "MessagePack responses")
         self._msgpack_bytes.fit_into(services.node.memory, Share.QUERIES)
         self._async_tasks: set[asyncio.Task[None]] = set()
 
@@ -97,7 +97,10 @@ class QueryHandler:
         audit = None
         if changes(statements):
             if form.get("read_only", "") not in ("", "false", "0"):
-                raise ReadOnly("a statement changes something, and the request has read_only=true: nothing was done")
+                raise ReadOnly(
+                    "the request has read_only=true but contains a statement that makes changes; no statement "
+                    "was executed"
+                )
             refuse_other_site(request, form, login_required=self._auth.enabled)
             audit = functools.partial(audit_statement, request)
         if form.get("async") == "true":
@@ -175,7 +178,7 @@ class QueryHandler:
     def _start(self, client: Client[object], query: Query, context: StatementContext, audit: _Audit | None) -> None:
         """Execute the statements in the background, and log their errors. Raises Overloaded."""
         if len(self._async_tasks) >= MAX_ASYNC_QUERIES:
-            raise Overloaded(f"{MAX_ASYNC_QUERIES} requests with async=true are at work; repeat the request later")
+            raise Overloaded(f"{MAX_ASYNC_QUERIES} requests with async=true are already running; retry later")
 
         async def work() -> None:
             try:

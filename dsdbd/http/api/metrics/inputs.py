@@ -26,21 +26,21 @@ def input_families(figures: Iterable[Figures]) -> Iterator[Metric]:
 
     yield counters(
         "dsdb_input_points_total",
-        "Points received by a listener: stored, dropped because nothing could store them, or unreadable.",
+        "Points received by a listener: stored, dropped (could not be stored) or unreadable (could not be parsed).",
         f"{_LABELS} outcome",
         {(*key, outcome): value for outcome, name in _OUTCOMES.items() for key, value in each(name).items()},
     )
     yield counters("dsdb_input_bytes_total", "Bytes received by a listener.", _LABELS, each("bytesRx"))
     yield counters(
         "dsdb_input_lost_packets_total",
-        "Datagrams that the system dropped because the buffer of the socket was full.",
+        "Datagrams that the kernel dropped because the socket's receive buffer was full.",
         _LABELS,
         each("packetsLost"),
     )
     yield counters(
         "dsdb_input_failures_total",
-        "Attempts to store received points that failed; most are repeated.",
+        "Failed attempts to store received points; most are retried.",
         _LABELS,
         each("batchesTxFail"),
     )
-    yield gauges("dsdb_input_connections", "Connections of agents now.", _LABELS, each("connsActive"))
+    yield gauges("dsdb_input_connections", "Open connections from agents.", _LABELS, each("connsActive"))

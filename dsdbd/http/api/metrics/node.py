@@ -32,25 +32,25 @@ def state_families(services: Services) -> Iterator[Metric]:
     node = services.node
     yield gauges(
         "dsdb_build_info",
-        "1, with the version of DSDB and of Python.",
+        "Always 1; the labels contain the DSDB and Python versions.",
         "version python_version",
         {(VERSION, platform.python_version()): 1},
     )
     yield gauges(
         "dsdb_node_info",
-        "1, with the address that names this node in the label peer of others.",
+        "Always 1; the label contains the address that other nodes use for this node in their peer label.",
         "peer",
         {node.addresses.tcp: 1},
     )
     yield gauges(
         "dsdb_ready",
-        "1 while a load balancer should send such requests here, as /ready says.",
+        "1 if /ready reports that this node can serve this type of request.",
         "requests",
         {purpose: not services.health.why_not_ready(purpose) for purpose in ("write", "query")},
     )
     yield gauges(
         "dsdb_health_problems",
-        "Problems that /health names now, by check and status (warn, fail); no value for a check that passes.",
+        "Problems that /health currently reports, by check and status (warn, fail); absent for checks that pass.",
         "check status",
         Counter((check.name, check.status) for check in node.health.failed()),
     )
@@ -61,7 +61,7 @@ def state_families(services: Services) -> Iterator[Metric]:
     )
     yield gauge(
         "dsdb_clock_correction_seconds",
-        "What is added to the clock of the machine, because most other nodes show another time.",
+        "Offset added to the host's clock because it disagrees with the majority of the other nodes.",
         node.clock.correction_ns / 1e9,
     )
 
@@ -70,7 +70,7 @@ def certificate_families(certificates: FiguresByTag) -> Iterator[Metric]:
     """Yield the expiry time of each TLS certificate that the node presents to clients."""
     yield gauges(
         "dsdb_certificate_expiry_timestamp_seconds",
-        "When a certificate in use ends; a new file counts after a reload.",
+        "Expiry time of a certificate in use; a replaced certificate file takes effect after a reload.",
         "path",
         each(certificates, "validUntil"),
     )
@@ -80,7 +80,7 @@ def backup_families(counted: Mapping[str, float]) -> Iterator[Metric]:
     """Yield the time of the last successful backup, from the ``backup`` statistics."""
     yield gauge(
         "dsdb_backup_last_success_timestamp_seconds",
-        "When the last good backup was made, by the cluster itself or through this node since its start.",
+        "Time of the last successful backup, either scheduled or taken through this node since it started.",
         counted["lastCompleted"] or None,
     )
 
@@ -90,13 +90,13 @@ def task_families(counted: FiguresByTag) -> Iterator[Metric]:
     tasks = {task: counted[service] for service, task in _TASKS.items() if service in counted}
     yield counters(
         "dsdb_leader_task_runs_total",
-        "Runs of what the leader does by itself.",
+        "Runs of the leader's background tasks.",
         "task",
         {task: values["checks"] for task, values in tasks.items()},
     )
     yield counters(
         "dsdb_leader_task_errors_total",
-        "Runs that failed and are repeated.",
+        "Failed runs of the leader's background tasks, which are retried.",
         "task",
         {task: values["errors"] for task, values in tasks.items()},
     )
@@ -109,15 +109,19 @@ def task_families(counted: FiguresByTag) -> Iterator[Metric]:
         )
     if "retention" in counted:
         deleted = counted["retention"]["shardsDeleted"]
-        yield counter("dsdb_retention_deleted_shards_total", "Shards deleted because they were too old.", deleted)
+        yield counter(
+            "dsdb_retention_deleted_shards_total", "Expired shards deleted by retention enforcement.", deleted
+        )
 
 
 def subscription_families(counted: Mapping[str, float]) -> Iterator[Metric]:
     """Yield the metrics of writes forwarded to subscriptions, from the ``subscriber`` statistics."""
     yield counters(
         "dsdb_subscription_points_total",
-        "Points for the destinations of subscriptions: sent, or dropped because a queue was full.",
+        "Points for subscription destinations: sent, or dropped because a queue was full.",
         "outcome",
         {"sent": counted["pointsWritten"], "dropped": counted["pointsDropped"]},
     )
-    yield counter("dsdb_subscription_failures_total", "Requests to destinations that failed.", counted["writeFailures"])
+    yield counter(
+        "dsdb_subscription_failures_total", "Failed requests to subscription destinations.", counted["writeFailures"]
+    )

@@ -18,18 +18,22 @@ if TYPE_CHECKING:
 
 def request_families(http: Mapping[str, float]) -> Iterator[Metric]:
     """Yield the HTTP request metrics, from the ``httpd`` statistics."""
-    yield gauge("dsdb_http_active_requests", "Requests of clients that are being answered now.", http["reqActive"])
+    yield gauge("dsdb_http_active_requests", "Client requests in progress.", http["reqActive"])
     yield counter(
-        "dsdb_http_login_failures_total", "Requests refused with 401: no user or a wrong password.", http["authFail"]
+        "dsdb_http_login_failures_total",
+        "Requests rejected with 401 because of missing or wrong credentials.",
+        http["authFail"],
     )
     yield counter(
-        "dsdb_http_write_bytes_total", "Bytes of the bodies of writes, packed as they came.", http["writeReqBytes"]
+        "dsdb_http_write_bytes_total",
+        "Bytes received in write request bodies, before decompression.",
+        http["writeReqBytes"],
     )
-    yield counter("dsdb_http_query_bytes_total", "Bytes of the answers to queries.", http["queryRespBytes"])
+    yield counter("dsdb_http_query_bytes_total", "Bytes sent in query responses.", http["queryRespBytes"])
     yield counters(
         "dsdb_points_total",
-        "Points that clients wrote over HTTP: stored, dropped beside others that were stored, or failed with their "
-        "whole request.",
+        "Points that clients wrote over HTTP: stored, dropped (in a partial write) or failed (with their whole "
+        "request).",
         "outcome",
         {
             "stored": http["pointsWrittenOK"],
@@ -43,8 +47,8 @@ def write_families(writes: Mapping[str, float]) -> Iterator[Metric]:
     """Yield the metrics of the writes that this node coordinated, from the ``write`` statistics."""
     yield counters(
         "dsdb_writes_total",
-        "Writes that this node coordinated: ok, partial (some of their points were dropped), error (nothing was "
-        "stored), unknown (too few owners answered in time, points may be stored).",
+        "Writes that this node coordinated: ok, partial (some points were dropped), error (nothing was stored) "
+        "or unknown (too few owners responded in time; the points may have been stored).",
         "outcome",
         {
             "ok": writes["writeOk"] - writes["writePartial"],
@@ -69,13 +73,14 @@ def top_families(figures: Iterable[Figures]) -> Iterator[Metric]:
     )
     yield gauges(
         "dsdb_top_measurement_points_per_second",
-        "The ten measurements that got the most points through this node in the last ten seconds.",
+        "Write rate of the ten measurements that received the most points through this node in the last ten seconds.",
         "database measurement",
         measurements,
     )
     yield gauges(
         "dsdb_top_writer_points_per_second",
-        "The ten users, or addresses and listeners without a user, that wrote the most points in the last ten seconds.",
+        "Write rate of the ten users (or unauthenticated addresses and listeners) that wrote the most points in "
+        "the last ten seconds.",
         "writer",
         writers,
     )
@@ -83,17 +88,17 @@ def top_families(figures: Iterable[Figures]) -> Iterator[Metric]:
 
 def query_families(queries: Mapping[str, float]) -> Iterator[Metric]:
     """Yield the metrics of client queries on this node, from the ``queryExecutor`` statistics."""
-    yield gauge("dsdb_queries_running", "Queries that run now.", queries["queriesActive"])
+    yield gauge("dsdb_queries_running", "Queries that are currently running.", queries["queriesActive"])
     yield SummaryMetricFamily(
         "dsdb_query_seconds",
-        "Durations of queries until their answer was sent or they were ended.",
+        "Query duration, until the response was sent or the query was cancelled.",
         count_value=int(queries["queriesFinished"]),
         sum_value=queries["queryDurationNs"] / 1e9,
     )
     yield counters(
         "dsdb_queries_aborted_total",
-        "Queries that got no answer: killed by KILL QUERY, timed_out after query-timeout, refused because "
-        "max-concurrent-queries ran.",
+        "Queries that did not complete: killed (KILL QUERY), timed_out (query-timeout) or refused "
+        "(max-concurrent-queries).",
         "reason",
         {
             "killed": queries["queriesKilled"],

@@ -31,7 +31,7 @@ def disk_families(disks: FiguresByTag) -> Iterator[Metric]:
     )
     yield gauges(
         "dsdb_disk_reserve_bytes",
-        "Free space below which points are refused, so that deletions still work.",
+        "Free space below which writes are rejected, so that deletes still work.",
         "directory",
         each(disks, "reserve"),
     )
@@ -39,28 +39,38 @@ def disk_families(disks: FiguresByTag) -> Iterator[Metric]:
 
 def store_families(stats: Mapping[str, float]) -> Iterator[Metric]:
     """Yield the storage engine metrics, from the ``storage`` statistics."""
-    yield counter("dsdb_storage_writes_total", "Batches of points stored here.", stats["writes"])
-    yield counter("dsdb_storage_points_total", "Points stored here, also for other nodes.", stats["rows"])
+    yield counter("dsdb_storage_writes_total", "Batches of points stored on this node.", stats["writes"])
+    yield counter(
+        "dsdb_storage_points_total",
+        "Points stored on this node, including writes that other nodes coordinated.",
+        stats["rows"],
+    )
     yield counters(
         "dsdb_storage_refused_writes_total",
-        "Batches refused because the queue for the log was full (overloaded) or the disk was (disk_full).",
+        "Batches rejected because the WAL queue (overloaded) or the disk (disk_full) was full.",
         "reason",
         {"overloaded": stats["overloaded"], "disk_full": stats["disk_full"]},
     )
     yield counter("dsdb_storage_log_syncs_total", "Syncs of the write-ahead log.", stats["groups"])
     yield gauge("dsdb_storage_log_files", "Files of the write-ahead log.", stats["wal_files"])
-    yield gauge("dsdb_storage_queue_bytes", "Points that wait for the write-ahead log.", stats["queue_bytes"])
-    yield gauge("dsdb_storage_head_bytes", "Points in memory that are not in Parquet files yet.", stats["head_bytes"])
+    yield gauge("dsdb_storage_queue_bytes", "Size of the points queued for the write-ahead log.", stats["queue_bytes"])
+    yield gauge(
+        "dsdb_storage_head_bytes",
+        "Size of the points in memory that have not been flushed to Parquet files yet.",
+        stats["head_bytes"],
+    )
     yield counter("dsdb_storage_flushes_total", "Parquet files written from memory.", stats["flushes"])
-    yield counter("dsdb_storage_merges_total", "Merges of Parquet files.", stats["merges"])
-    yield counter("dsdb_storage_merged_bytes_total", "Decoded bytes written by merges.", stats["merged_bytes"])
+    yield counter("dsdb_storage_merges_total", "Compactions of Parquet files.", stats["merges"])
+    yield counter(
+        "dsdb_storage_merged_bytes_total", "Uncompressed bytes written by compactions.", stats["merged_bytes"]
+    )
     yield counters(
         "dsdb_storage_cache_lookups_total",
-        "Columns of row groups that queries found decoded in memory (hit) or had to read (miss).",
+        "Row group columns that queries found in the cache (hit) or had to read from disk (miss).",
         "result",
         {"hit": stats["cache_hits"], "miss": stats["cache_misses"]},
     )
-    yield gauge("dsdb_storage_cache_bytes", "Decoded columns that are held for queries.", stats["cache_bytes"])
+    yield gauge("dsdb_storage_cache_bytes", "Size of the decoded columns cached for queries.", stats["cache_bytes"])
     yield gauge("dsdb_series_index_bytes", "Estimated memory of the series index.", stats["series_index_bytes"])
     yield gauge(
         "dsdb_series_index_full",
@@ -93,16 +103,16 @@ def database_families(figures: Sequence[Figures]) -> Iterator[Metric]:
     for one in figures:
         if one.name == "shard":
             sizes[one.tags["database"]] += one.values["diskBytes"]
-    yield gauges("dsdb_database_bytes", "Size of a database's Parquet files here.", "database", sizes)
+    yield gauges("dsdb_database_bytes", "Size of a database's Parquet files on this node.", "database", sizes)
     yield gauges(
         "dsdb_database_measurements",
-        "Measurements of a database that have points here.",
+        "Measurements in a database that have points on this node.",
         "database",
         each(databases, "numMeasurements"),
     )
     yield gauges(
         "dsdb_database_series",
-        "Series of a database that have points here; one that several retention policies have counts for each.",
+        "Series in a database that have points on this node; a series is counted once per retention policy.",
         "database",
         each(databases, "numSeries"),
     )

@@ -42,7 +42,7 @@ class RemoteReadHandler:
         self._node = services.node
         self._auth = auth
         self._catch_up = catch_up
-        self._answers = ByteBudget(MAX_REMOTE_READ_BYTES_HELD, "answers for Prometheus")
+        self._answers = ByteBudget(MAX_REMOTE_READ_BYTES_HELD, "Prometheus remote read responses")
         self._answers.fit_into(services.node.memory, Share.QUERIES)
 
     async def __call__(self, request: web.Request) -> web.StreamResponse:
@@ -93,8 +93,8 @@ class RemoteReadHandler:
                     hold.grow(await reader.work(_add, result, part))
                     if hold.size_bytes > MAX_REMOTE_READ_BYTES:
                         raise RequestError(
-                            f"the answer has more than {MAX_REMOTE_READ_BYTES >> 20} MB; ask for fewer series or a "
-                            "shorter time"
+                            f"the result exceeds {MAX_REMOTE_READ_BYTES >> 20} MB; query fewer series or a "
+                            "shorter time range"
                         )
         return result
 

@@ -96,7 +96,7 @@ async def read_request(request: web.Request, form: Mapping[str, str]) -> SqlRequ
             "shorten it, or send long values in params"
         )
     if not text.strip():
-        raise RequestError('missing required parameter "q": a statement in SQL')
+        raise RequestError('missing required parameter "q": an SQL statement')
     if problem := epoch_problem(form):
         raise RequestError(problem)
     epoch = form.get("epoch")
@@ -116,7 +116,7 @@ def _json(content: bytes) -> _Body:
     try:
         return _body_decoder.decode(content)
     except msgspec.MsgspecError as error:
-        raise RequestError(f'the request cannot be read: {error}; send {{"q": "SELECT 1", "db": "…"}}') from error
+        raise RequestError(f'invalid request body: {error}; send {{"q": "SELECT 1", "db": "…"}}') from error
 
 
 def _check_size(name: str, size_bytes: int) -> None:
@@ -134,7 +134,7 @@ def _parameters(document: bytes | msgspec.Raw) -> list[Any] | dict[str, Any]:
         return (_params_decoder.decode(bytes(document)) if document else None) or []
     except msgspec.MsgspecError as error:
         raise RequestError(
-            f'params cannot be read: {error}; send a list for $1, $2 …, or an object such as {{"host": "a"}} for $host'
+            f'invalid params: {error}; send a list for $1, $2 …, or an object such as {{"host": "a"}} for $host'
         ) from error
 
 

@@ -51,7 +51,10 @@ def deletion(order: DeleteOrder) -> ast.Delete:
             equals = ast.BinaryExpr("=", ast.VarRef(name, "tag" if value else None), ast.StringLiteral(value))
             condition = ast.BinaryExpr("AND", condition, equals)
     if len(measurements) > 1:
-        raise RequestError(f"delete - no point has several measurements; send a request for each: {order.predicate}")
+        raise RequestError(
+            "delete - the predicate specifies more than one measurement; send one request per measurement: "
+            f"{order.predicate}"
+        )
     return ast.Delete(tuple(map(ast.Measurement, measurements)), condition)
 
 
@@ -62,7 +65,7 @@ def _time(text: str, name: str) -> int:
         return min(max(parse_time(text), MIN_TIME_NS), MAX_TIME_NS)
     except ValueError as error:
         raise RequestError(
-            f'delete - invalid format for {name} field "{text}", please use RFC3339Nano, as 2026-01-31T00:00:00Z'
+            f'delete - invalid format for {name} field "{text}", please use RFC3339Nano, such as 2026-01-31T00:00:00Z'
         ) from error
 
 
@@ -89,10 +92,12 @@ def _comparisons(expr: ast.Expr, predicate: str) -> Iterator[tuple[str, str]]:
         # InfluxDB 2.x puts strings in double quotes, which InfluxQL parses as identifiers.
         case ast.BinaryExpr("=", ast.VarRef(name, None), ast.VarRef(value, None) | ast.StringLiteral(value)):
             if name in _NO_TAGS:
-                raise RequestError(f"delete - the predicate may name _measurement and tags, not {name}: {predicate}")
+                raise RequestError(
+                    f"delete - the predicate may reference only _measurement and tags, not {name}: {predicate}"
+                )
             yield name, value
         case _:
             raise RequestError(
-                f"delete - predicate only supports equality operators and conjunctions, as "
+                "delete - predicate only supports equality operators and conjunctions, such as "
                 f'_measurement="air" AND room="attic": {predicate}'
             )

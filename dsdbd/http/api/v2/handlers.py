@@ -127,7 +127,7 @@ class V2Routes:
         order = await _order(request, BucketOrder, '{"retentionRules": [{"type": "expire", "everySeconds": 86400}]}')
         database, _ = split_bucket(name)
         if order.name and order.name not in (bucket.id, name, database):
-            raise RequestError(f'buckets - "{name}" cannot become "{order.name}": a bucket keeps its name')
+            raise RequestError(f'buckets - cannot rename "{name}" to "{order.name}": renaming buckets is not supported')
         if order.retention_rules is not None:
             await self._run(request, user, change(order, database, bucket.rp))
         return json_response(self._bucket(user, name))
@@ -174,8 +174,8 @@ class V2Routes:
 async def refuse_unknown(request: web.Request) -> web.StreamResponse:
     """Reject requests for unsupported InfluxDB 2.x and 3 endpoints, such as sessions, tasks and SQL."""
     raise NotFound(
-        f"{request.method} {request.path} is not known here: {LOGIN_HINT}, write to /api/v2/write or /api/v3/write_lp, "
-        "manage /api/v2/buckets, and query with InfluxQL at /query"
+        f"{request.method} {request.path} is not supported: {LOGIN_HINT}, write to /api/v2/write or "
+        "/api/v3/write_lp, manage /api/v2/buckets, and query with InfluxQL at /query"
     )
 
 

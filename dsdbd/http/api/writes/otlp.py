@@ -39,7 +39,7 @@ class OtlpFormat(BodyFormat):
         unknown = request.match_info.get("unknown")
         if unknown:
             variable = f"OTEL_{unknown.upper()}_EXPORTER=none"
-            raise NotFound(f"{unknown} are not stored here, only metrics: send them elsewhere, or set {variable}")
+            raise NotFound(f"DSDB stores only metrics, not {unknown}: send them elsewhere, or set {variable}")
         params = as_meant(request.query)
         if "bucket" in request.match_info:
             database, policy = split_bucket(request.match_info["bucket"])
@@ -65,7 +65,7 @@ class OtlpFormat(BodyFormat):
         try:
             return points_of(reader(body))
         except ValueError as error:
-            raise RequestError(f"the metrics cannot be read: {error}") from error
+            raise RequestError(f"cannot parse the metrics: {error}") from error
 
     def answer(
         self, request: web.Request, target: Target, parsed: Parsed, dropped: list[DroppedPoints]
