@@ -1,4 +1,4 @@
-"""Opens the listening sockets of a node, and serves HTTP and Raft at each address as the configuration says."""
+"""Opens a node's listening sockets, and serves HTTP and Raft on the configured addresses."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("daemon")
 _STOP_TIMEOUT_S = 3.0
-"""How long requests may go on when the daemon stops; a join or a big query may take much longer."""
+"""How long running requests may continue during shutdown. A join or a large query may need much longer."""
 
 
 class Network:
@@ -75,7 +75,7 @@ class Network:
             for address in (first, *others):
                 self._wanted[address] = self._wanted.get(address, frozenset()) | {service}
         settings = self._add_further_addresses()
-        # An address that a wildcard covers requires the socket of the wildcard.
+        # If a wildcard covers a required address, the wildcard's socket is required too.
         required = {address.wildcard: text for address, text in required.items()} | required
         try:
             for address in listening_sockets(self._wanted):
@@ -85,7 +85,7 @@ class Network:
             raise
 
     def _listen(self, address: ListenAddress, required_by: str | None, setting: str) -> None:
-        """Bind one address. Raises AddressError if ``required_by``, a configured address, needs it."""
+        """Bind one address. A failure raises AddressError only if the configured address ``required_by`` needs it."""
         try:
             self._sockets[address] = listen(address)
         except OSError as error:
@@ -98,7 +98,7 @@ class Network:
                 log.warning("address not served", address=text, setting=setting, reason=reason)
 
     def _add_further_addresses(self) -> dict[ListenAddress, str]:
-        """Want the optional addresses of the API, too, unless they have services already; returns their settings."""
+        """Add the API's optional addresses unless they are already served, and return the setting behind each one."""
         has_tls = self._config.http.https_enabled or self._config.admin.https_enabled
         settings: dict[ListenAddress, str] = {}
         for one in further_addresses(self._config):
@@ -151,7 +151,7 @@ class Network:
         await self._accepting.start(self._listeners)
 
     async def _endpoint(self, services: frozenset[Service], applications: Applications) -> Endpoint:
-        """The HTTP server of a set of services."""
+        """Return the HTTP endpoint for a set of services, creating it on first use."""
         endpoint = self._endpoints.get(services)
         if endpoint is not None:
             return endpoint
@@ -161,22 +161,22 @@ class Network:
         loop = asyncio.get_running_loop()
         endpoint = self._endpoints[services] = Endpoint(loop, factory, tls, Service.NODE in services)
         if endpoint.takes_raft and not self._config.meta.cluster_tracing:
-            # Only the ordinary server writes the access log.
+            # Cluster tracing needs the access log, which only the regular server writes.
             self._node_connections = applications.node_connections
             endpoint.node_factory = functools.partial(NodeConnection, applications.node_connections, factory)
         return endpoint
 
     async def connections_of(self, application: web.Application) -> Callable[[], AiohttpConnection]:
-        """Make connections for an application whose listener is not one of these."""
+        """Start a server for an application that has its own listener, and return its protocol factory."""
         server, make_aiohttp = await self._serve(application)
         self._servers.append(server)
         return make_aiohttp
 
     async def _serve(self, application: web.Application) -> tuple[web.Server, Callable[[], AiohttpConnection]]:
-        """Start aiohttp's server of an application; it makes connections, and others accept them."""
+        """Start the aiohttp server for an application without listening, and return it with its protocol factory."""
         options: dict[str, Any] = {
             "access_log": None,
-            # server/request_body.py unpacks bodies: it limits their size and detects truncated ones.
+            # server/request_body.py decompresses bodies, because it limits their size and detects truncation.
             "auto_decompress": False,
             # Clients send long statements in the URL.
             "max_line_size": limits.MAX_QUERY_CHARS,
@@ -198,7 +198,7 @@ class Network:
         *,
         requires_tls: bool,
     ) -> Callable[[], Any]:
-        """Make the protocols of connections: those of the fast path, or of aiohttp where no clients connect."""
+        """Return the protocol factory for an endpoint: the fast path if it serves clients, otherwise aiohttp."""
         serving: FastPath | web.Server = server
         make: Callable[[], Any] = make_aiohttp
         if services & API:
@@ -210,7 +210,7 @@ class Network:
         return limited(make, lambda: serving.connections, applications.max_connections, applications.signatures.is_node)
 
     def renew_certificates(self) -> None:
-        """Read the certificates again for new connections; the old one stays in use if the new one cannot be read."""
+        """Reload the certificates for new connections. If a certificate cannot be read, the old one remains in use."""
         for services, endpoint in self._endpoints.items():
             if endpoint.tls is None:
                 continue
@@ -226,27 +226,27 @@ class Network:
             log.error("certificate not renewed, the old one stays in use", reason=error.message)
 
     def client_tls(self) -> ssl.SSLContext | None:
-        """The certificate of the API as it is now; None where it has none."""
+        """Return the API's current TLS context, or None if the API does not use TLS."""
         found = (one.tls for services, one in self._endpoints.items() if Service.PUBLIC in services)
         return next((context for context in found if context is not None), None)
 
     def certificates(self) -> TaggedCounters:
-        """The certificates in use and when they end, for the statistics of the node."""
+        """Return the path and expiry time of each certificate in use, for the node's statistics."""
         return [({"path": str(path)}, {"validUntil": end_s}) for path, end_s in self._certificate_ends_s.items()]
 
     def open_raft(self, raft: RaftNode) -> None:
-        """Give the Raft connections of the node-to-node address to a Raft node."""
+        """Start passing Raft connections on the node-to-node address to ``raft``."""
         for listener in self._listeners:
             if listener.takes_raft:
                 listener.raft = Endpoint(raft.loop, raft.protocol_factory)
 
     def close_raft(self) -> None:
-        """Refuse Raft connections from now on."""
+        """Stop accepting Raft connections."""
         for listener in self._listeners:
             listener.raft = None
 
     async def stop(self) -> None:
-        """Stop accepting, give requests the time to end, and close all connections."""
+        """Stop accepting connections, give running requests time to finish, and close all connections."""
         await self._accepting.stop()
         self._close_sockets()
         stopping = [fast_path.stop(_STOP_TIMEOUT_S) for fast_path in self._fast_paths]
@@ -255,7 +255,7 @@ class Network:
         await asyncio.gather(*stopping, *(runner.cleanup() for runner in self._runners))
 
     def _close_idle(self) -> None:
-        """Close idle connections if connections, not files of the storage, take most of the open files."""
+        """Close idle connections if sockets, rather than storage files, account for most open file descriptors."""
         connections: list[Any] = [one for server in self._servers for one in server.connections]
         if len(connections) >= max_connection_files() // 2:
             close_idle([one.transport for one in connections if one.is_idle and one.transport is not None])
@@ -265,7 +265,7 @@ class Network:
             sock.close()
 
     def _tls(self, services: frozenset[Service]) -> ssl.SSLContext | None:
-        """The TLS context for an address with these services. Raises ConfigError."""
+        """Return the TLS context for an address with these services, or None for plaintext. Raises ConfigError."""
         http, meta, admin = self._config.http, self._config.meta, self._config.admin
         if Service.PUBLIC in services and http.https_enabled:
             certificate, key = http.https_certificate, http.https_private_key
@@ -276,7 +276,7 @@ class Network:
         else:
             return None
         if certificate is None:
-            # Of [admin]: the rules of the configuration refuse the others.
+            # Only possible for [admin]; configuration validation rejects this case for the other sections.
             raise ConfigError("https-enabled is true and there is no certificate; set https-certificate to a PEM file")
         context = server_tls(certificate, key)
         with contextlib.suppress(OSError, ValueError):

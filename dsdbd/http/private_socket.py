@@ -1,4 +1,4 @@
-"""The API of backups on a socket that only this node's own programs can open, so that they need no login."""
+"""Serves the backup API without authentication on a Unix socket that only the daemon's account can open."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable
 
 _STOP_TIMEOUT_S = 1.0
-"""How long an answer may go on when the program has ended."""
+"""How long a response may continue after the backup process has exited."""
 
 
 @contextlib.asynccontextmanager
 async def private_socket(routes: Iterable[web.RouteDef]) -> AsyncIterator[Path]:
-    """Serve ``routes`` to administrators' rights during the block; yields the path of the socket.
+    """Serve ``routes`` with administrator privileges for the duration of the block, and yield the socket's path.
 
-    Its directory may be entered by the account of the daemon alone.
+    Only the daemon's account can access the directory that contains the socket.
     """
     errors: Any = answer_errors
     app = web.Application(middlewares=[errors])

@@ -1,9 +1,9 @@
-"""Refuses changes that a browser sends for a page of another site, unless the page has credentials.
+"""Protects against cross-site request forgery by rejecting changes that another site's page requests.
 
-Any page can contain an image or a form with the address of this node; the browser of a person whose machine reaches the
-node then sends the request. Programs do not send the headers by which browsers are recognized, and pass. Browsers name
-the origin of a request in ``Sec-Fetch-Site`` over TLS and on localhost, elsewhere in ``Origin``, and for images and
-links nowhere.
+Any web page can embed an image or a form that points at this node, and a visitor's browser then sends the request if it
+can reach the node. Clients other than browsers do not send the headers that identify a browser, and are not affected.
+Browsers report a request's origin in ``Sec-Fetch-Site`` over TLS and on localhost, and otherwise in ``Origin``, which
+they omit for images and links.
 """
 
 from __future__ import annotations
@@ -29,22 +29,22 @@ if TYPE_CHECKING:
 PAGE_HEADER = "X-DSDB-Page"
 """Sent by the node's web UI. CORS does not allow this header, so a page of another origin cannot send it."""
 _EMBEDDED_TYPES = ("text/html", "image/", "text/css", "video/", "audio/")
-"""The first types in Accept when a page embeds the answer; scripts send other ones."""
+"""The media types that come first in the Accept header when a page embeds a resource; scripts send others."""
 _STANDARD_PORTS = (80, 443)
 _READ_METHODS = ("GET", "HEAD", "OPTIONS")
 _PLAIN_TYPES = ("", "text/plain", "application/x-www-form-urlencoded", "multipart/form-data")
-"""Bodies that a page may send to another site without a preflight request."""
+"""The content types that a page may send to another site without a preflight request."""
 
 
 class LocalAddress(NamedTuple):
-    """The address of this node at which a request arrived."""
+    """The local address on which a request arrived."""
 
     host: str
     port: int
 
 
 def is_of_other_site(headers: Mapping[str, str], method: str, local: LocalAddress) -> bool:
-    """Whether a browser sends the request for a page that is not this node's own. Pure."""
+    """Return True if a browser sent the request on behalf of a page that this node did not serve."""
     site, origin = headers.get("Sec-Fetch-Site", ""), headers.get("Origin", "")
     is_browser = headers.get("User-Agent", "").startswith("Mozilla/") and "Accept" in headers
     if (site or origin or is_browser) and _is_rebound(headers, local):
@@ -61,9 +61,10 @@ def is_of_other_site(headers: Mapping[str, str], method: str, local: LocalAddres
 
 
 def _is_embedded(headers: Mapping[str, str]) -> bool:
-    """Whether a page embeds the answer, as an image, a frame or a script, so that no script sends the request.
+    """Return True if the request loads an embedded image, frame or script, as opposed to being sent by a script.
 
-    A script that calls another site sends ``Origin``. Programs that pretend to be browsers send no language.
+    A cross-site request from a script includes ``Origin``. Clients that only imitate a browser's User-Agent do not send
+    ``Accept-Language``.
     """
     mode = headers.get("Sec-Fetch-Mode", "")
     if mode:
@@ -74,10 +75,10 @@ def _is_embedded(headers: Mapping[str, str]) -> bool:
 
 
 def _is_rebound(headers: Mapping[str, str], local: LocalAddress) -> bool:
-    """Whether another site made its name resolve to loopback, so that its page counts as this node's own.
+    """Return True if the request looks like DNS rebinding: another site's host name resolves to loopback.
 
-    Such a request names the port of this node; one that a proxy of this machine forwards names the proxy's port, or
-    none where that is the standard one.
+    The Host header of such a request contains this node's port. A request forwarded by a local proxy contains the
+    proxy's port instead, or no port if the proxy uses a standard one.
     """
     host, port = _host(headers.get("Host", "")), _port(headers.get("Host", ""))
     if not is_loopback_ip(local.host) or "." not in host or host.endswith(".localhost") or _is_ip(host):
@@ -118,12 +119,14 @@ def may_change(
     has_credentials: bool,
     adds: bool,
 ) -> bool:
-    """Whether a request may change something. Pure.
+    """Return True if the cross-site rules allow a request to make changes.
 
-    ``login_required``: clients have to log in. A page that has the password itself (``has_credentials``), or whose
-    script sends it, is a client like any other; to embedded content the browser may add a stored password by itself.
-    ``adds``: the request writes points. Scripts write measurements of their page's visitors in practice: they pass
-    where browsers send a preflight request first, and where browsers send no more than ``Origin``.
+    If ``login_required`` is true, a page that supplies the password itself (``has_credentials``), or sends the request
+    from a script, is treated like any other client. Embedded content is not, because the browser may attach a stored
+    password automatically.
+
+    ``adds`` is true if the request only writes points. Scripts commonly write metrics about a page's visitors, so such
+    writes are allowed if the browser sends a preflight request first, or if it sends only ``Origin``.
     """
     if not is_of_other_site(headers, method, local):
         return True
@@ -139,7 +142,7 @@ def may_change(
 def refuse_other_site(
     request: web.Request, params: Mapping[str, str], *, login_required: bool, adds: bool = False
 ) -> None:
-    """Raise Forbidden for a change that a browser sends for a page of another site."""
+    """Raise Forbidden if a browser requests a change on behalf of another site's page."""
     sockname = None if request.transport is None else request.transport.get_extra_info("sockname")
     local = LocalAddress(*sockname[:2]) if sockname else LocalAddress("", 0)
     has_credentials = bool(params.get("u") and params.get("p"))
@@ -160,19 +163,19 @@ def refuse_other_site(
 
 
 def changes(statements: Iterable[ast.Statement]) -> bool:
-    """Whether any statement does more than read."""
+    """Return True if any of the statements is not read-only."""
     return not all(map(_only_reads, statements))
 
 
 def _only_reads(statement: ast.Statement) -> bool:
     if isinstance(statement, ast.Select):
         return statement.target is None
-    # Statements of later versions count as changes, unless they are a SHOW.
+    # Statement types added in the future are treated as changes unless they are SHOW statements.
     return isinstance(statement, ast.Explain) or type(statement).__module__ == ast_show.__name__
 
 
 def refuse_other_sites(auth: Authorizer) -> Callable[[web.Request, Handler], Awaitable[web.StreamResponse]]:
-    """Middleware that refuses changes for pages of other sites; ``/query`` checks its statements itself."""
+    """Return middleware that rejects cross-site changes. ``/query`` is exempt because it checks each statement."""
 
     @web.middleware
     async def middleware(request: web.Request, handler: Handler) -> web.StreamResponse:

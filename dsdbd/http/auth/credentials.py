@@ -1,4 +1,4 @@
-"""Reads the credentials of a request: user and password, or a bearer token. Pure."""
+"""Parses the credentials of a request: a user name and password, or a bearer token. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ if TYPE_CHECKING:
 
 _UNREADABLE = "unable to parse authentication credentials"
 LOGIN_HINT = "send user:password as the token, the name and password of a user"
-"""What clients of InfluxDB 2.x and 3 have to send instead of the tokens that those servers issue."""
+"""Tells InfluxDB 2.x and 3 clients what to send instead of the API tokens that those servers issue."""
 
 
 @dataclass(frozen=True, slots=True)
 class UserPassword:
-    """A user's name and password, from parameters, ``Basic`` or ``Token``."""
+    """A user name and password, from URL parameters or from a ``Basic`` or ``Token`` Authorization header."""
 
     name: str
     password: str = field(repr=False)
@@ -27,7 +27,7 @@ class UserPassword:
 
 @dataclass(frozen=True, slots=True)
 class BearerToken:
-    """A JSON Web Token that is not verified."""
+    """A JSON Web Token that has not been verified yet."""
 
     text: str = field(repr=False)
 
@@ -44,11 +44,11 @@ class HasCredentials(Protocol):
 
 
 def credentials_of(params: Mapping[str, str], authorization: str) -> Credentials:
-    """The credentials in the parameters of a request or in its Authorization header.
+    """Return the credentials from a request's parameters or its Authorization header.
 
-    ``u`` and ``p`` have precedence where both are given. Clients of InfluxDB 2.x send ``Token user:password``, those of
-    InfluxDB 3 ``Bearer user:password``; a JSON Web Token has no colon. Raises Unauthenticated, in the words of InfluxDB
-    1.x, and says what a token has to be.
+    ``u`` and ``p`` take precedence if both are set. InfluxDB 2.x clients send ``Token user:password``, and InfluxDB 3
+    clients send ``Bearer user:password``; a JSON Web Token never contains a colon. Raises Unauthenticated with InfluxDB
+    1.x's message and, for a token, a hint about the expected format.
     """
     name, password = params.get("u", ""), params.get("p", "")
     if name and password:

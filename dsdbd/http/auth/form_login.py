@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 _SMALL_FORM_BYTES = 64 << 10
 """Forms up to this size do not count against the budget, so clients that exhaust it cannot block ordinary logins."""
 _BODY_COPIES = 4
-"""A body is buffered, joined, decoded and split into parameters."""
+"""The number of copies of a body in memory: it is buffered, joined, decoded and split into parameters."""
 
 
 class FormLogin:

@@ -15,23 +15,23 @@ from dsdbd.http.auth.credentials import LOGIN_HINT
 
 _HMAC = ("HS256", "HS384", "HS512")
 _OTHERS = frozenset(("none", "RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512"))
-"""Known methods that are refused: with a free choice of the method anybody could forge a token."""
+"""Known signing algorithms that are rejected, because letting the sender choose one would allow forged tokens."""
 _MAX_TOKEN_CHARS = 8_192
-"""Longer tokens are refused; HTTP servers accept no longer header lines either."""
+"""Longer tokens are rejected. HTTP servers do not accept longer header lines either."""
 _jws = PyJWS(algorithms=_HMAC)
-# The operator chooses the length of the secret; dsdb status warns of a short one.
+# The operator chooses the length of the secret, and dsdb status warns if it is too short.
 warnings.filterwarnings("ignore", category=InsecureKeyLengthWarning)
 
 
 def user_of_token(token: str, secret: str, now_s: float) -> str:
-    """The user whom a valid token names at ``now_s`` (seconds since the epoch).
+    """Validate a JSON Web Token at time ``now_s`` (Unix seconds), and return its user name.
 
-    The signature must be HMAC with SHA-2 over ``secret``, ``exp`` must be there and not over, ``iat`` and ``nbf`` not
-    in the future. Raises Unauthenticated in the words of InfluxDB 1.x.
+    The token must be signed with HMAC-SHA-2 using ``secret``. ``exp`` is required and must not have passed, and ``iat``
+    and ``nbf`` must not be in the future. Raises Unauthenticated with InfluxDB 1.x's error messages.
     """
     segments = token.split(".")
     if len(segments) != 3 or len(token) > _MAX_TOKEN_CHARS:
-        # Other servers give out tokens without a dot.
+        # A token without a dot is probably an API token that another InfluxDB version issued.
         hint = "" if "." in token else f": {LOGIN_HINT}, or a JSON Web Token"
         raise Unauthenticated(f"token contains an invalid number of segments{hint}")
     header, claims = (_object(segment) for segment in segments[:2])
@@ -51,7 +51,7 @@ def user_of_token(token: str, secret: str, now_s: float) -> str:
 
 def _claimed_user(claims: dict[str, Any], now_s: float) -> str:
     expires, issued, begins = (_number(claims.get(key)) for key in ("exp", "iat", "nbf"))
-    # Of several errors the last one is reported, as by the library of InfluxDB 1.x.
+    # If several checks fail, report the same error as InfluxDB 1.x's JWT library, which keeps the last one.
     if begins and now_s < begins:
         raise Unauthenticated("Token is not valid yet")
     if issued and now_s < issued:
@@ -69,12 +69,12 @@ def _claimed_user(claims: dict[str, Any], now_s: float) -> str:
 
 
 def _number(value: object) -> float:
-    """A time of the claims; 0 where it is none."""
+    """Return a timestamp claim as a float, or 0 if the claim is missing or not numeric."""
     return float(value) if isinstance(value, int | float) and not isinstance(value, bool) else 0.0
 
 
 def _object(segment: str) -> dict[str, Any]:
-    """A segment's JSON object; null is an empty one."""
+    """Decode a token segment as a JSON object, treating null as an empty object."""
     try:
         found: object = msgspec.json.decode(base64url_decode(segment))
     except (ValueError, msgspec.MsgspecError) as error:

@@ -1,4 +1,4 @@
-"""The queue of passwords to check: clients take turns, and wrong passwords delay the next ones. Pure."""
+"""A fair queue for password checks, with exponential backoff after wrong passwords. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from dsdbd.limits import MAX_CACHED_PASSWORD_CHECKS, MAX_LOGINS_WAITING, MAX_PAS
 
 _Item = TypeVar("_Item")
 Sender = tuple[str, str]
-"""The network of a client (``network_of``), and the user's name that it sent."""
+"""A client's network (see ``network_of``) and the user name that the client sent."""
 _BACKOFF = Backoff(0.1, 5.0)
 _RESET_S = 60.0
-"""After so long without a wrong password the pauses start with the shortest again."""
+"""The backoff is reset after this long without a wrong password."""
 
 
 class _Failures(msgspec.Struct):
@@ -25,10 +25,10 @@ class _Failures(msgspec.Struct):
 
 
 class LoginQueue(msgspec.Struct, Generic[_Item]):
-    """Passwords to check.
+    """A queue of passwords that are waiting to be verified.
 
-    Networks take turns, and within a network the names of users, so that many guesses delay no other client. After each
-    wrong password the next one from the same network for the same name waits twice as long.
+    Networks are served round-robin, as are user names within a network, so a brute-force attack does not delay other
+    clients. Each wrong password doubles the delay for the next attempt with the same network and user name.
     """
 
     _networks: OrderedDict[str, OrderedDict[str, deque[_Item]]] = msgspec.field(default_factory=OrderedDict)
@@ -36,10 +36,10 @@ class LoginQueue(msgspec.Struct, Generic[_Item]):
     _size: int = 0
 
     def add(self, sender: Sender, item: _Item) -> bool:
-        """Enqueue ``item``; False when the queue has too many.
+        """Enqueue ``item``, or return False if the sender has reached its limit.
 
-        Several passwords for one name are guesses. A network may take half of the free places, so that there is always
-        one for another network.
+        The number of pending passwords per user name is limited, because several different passwords suggest guessing.
+        A network may use at most half of the free slots, so a slot is always available for another network.
         """
         network, name = sender
         names = self._networks.get(network, OrderedDict())
@@ -51,7 +51,7 @@ class LoginQueue(msgspec.Struct, Generic[_Item]):
         return True
 
     def take(self, now_s: float) -> tuple[Sender, _Item] | None:
-        """The next item; None when the queue is empty or every item has to wait longer."""
+        """Dequeue the next item, or return None if the queue is empty or all senders are backing off."""
         for network, names in self._networks.items():
             for name, items in names.items():
                 if self._pause_ends_s((network, name)) <= now_s:
@@ -62,12 +62,12 @@ class LoginQueue(msgspec.Struct, Generic[_Item]):
         return None
 
     def ready_s(self) -> float | None:
-        """The earliest time at which ``take`` returns an item; None when the queue is empty."""
+        """Return the earliest time at which ``take`` will return an item, or None if the queue is empty."""
         senders = ((network, name) for network, names in self._networks.items() for name in names)
         return min(map(self._pause_ends_s, senders), default=None)
 
     def record(self, sender: Sender, *, correct: bool, now_s: float) -> None:
-        """Record the result of a check."""
+        """Record the result of a password check, and extend or reset the sender's backoff."""
         if correct:
             self._failures.pop(sender, None)
             return
@@ -85,7 +85,7 @@ class LoginQueue(msgspec.Struct, Generic[_Item]):
         return 0.0 if failures is None else failures.until_s
 
     def _move_back(self, network: str, name: str) -> None:
-        """Put name and network at the end of the queue, or remove them when they have no items."""
+        """Move the user name and the network to the end of the queue, or remove them if they have no items left."""
         names = self._networks[network]
         names.move_to_end(name)
         if not names[name]:
@@ -96,7 +96,7 @@ class LoginQueue(msgspec.Struct, Generic[_Item]):
 
 
 def network_of(address: str) -> str:
-    """The network of an address: the first half of IPv6, because one machine has all addresses of the second half."""
+    """Return the IPv4 address itself, or the /64 prefix of an IPv6 address, since one host can use a whole /64."""
     try:
         parsed = ipaddress.ip_address(address.partition("%")[0])
     except ValueError:

@@ -1,4 +1,4 @@
-"""Recognizes requests of the cluster's own nodes by their signatures."""
+"""Authenticates requests from other nodes of the cluster by their signatures."""
 
 from __future__ import annotations
 
@@ -28,21 +28,21 @@ _MAX_ADDRESSES = 1_000
 
 
 class NodeSignatures:
-    """Checks the signatures of requests, where possible before the body is read."""
+    """Verifies request signatures, if possible before the body is read."""
 
     def __init__(self, node: LocalNode) -> None:
         self._node = node
         self.paths: frozenset[str] = frozenset()
-        """The node-to-node routes; a request for any other route is a client's, signed or not."""
+        """The node-to-node routes. A request for any other route is treated as a client request, even if signed."""
         self.bodies = ByteBudget(limits.MAX_INTERNAL_BYTES_HELD, "requests of other nodes")
         self.bodies.fit_into(node.memory, Share.REQUESTS)
         self._unsigned = ByteBudget(limits.MAX_UNSIGNED_BYTES_HELD, "requests that may come from other nodes")
         self._secret_file = own_secret_file(node.config)
         self._older: set[str] = set()
-        """Addresses from which nodes of the first release have sent signed requests."""
+        """The addresses from which nodes running the first release have sent signed requests."""
 
     def check_head(self, request: web.Request) -> None:
-        """Mark a request whose head proves that a node sends it (``FROM_NODE``)."""
+        """Set ``FROM_NODE`` on a request if its signed headers prove that it comes from a node."""
         headers = request.headers
         if not self.is_for_nodes(request):
             return
@@ -51,14 +51,14 @@ class NodeSignatures:
             self._accept(request)
 
     def is_for_nodes(self, request: web.Request) -> bool:
-        """Whether a request has a signature, checked or not, and is for a node-to-node route."""
+        """Return True if a request is for a node-to-node route and has a signature, which is not verified here."""
         if signing.SIGNATURE_HEADER not in request.headers:
             return False
         resource = request.match_info.route.resource
         return resource is not None and resource.canonical in self.paths
 
     def is_node(self, data: bytes, transport: Any) -> bool:
-        """Whether the first bytes of a connection prove that a node has opened it."""
+        """Return True if the first bytes of a connection prove that another node opened it."""
         head = signing.read_head(data)
         if head is None or not (self._node.peers.security.secret or is_between_loopback(transport)):
             return False
@@ -68,7 +68,10 @@ class NodeSignatures:
         return signing.DIGEST_HEADER not in head.headers and bool(peer) and self._may_be_older(peer[0])
 
     def proves_node(self, head: signing.SignedHead, *, is_loopback: bool) -> bool:
-        """Whether the head of a request proves that a node sends it. ``is_loopback``: both ends of its connection."""
+        """Return True if a request's headers prove that it comes from a node.
+
+        ``is_loopback`` specifies whether both ends of the connection have loopback addresses.
+        """
         if signing.DIGEST_HEADER not in head.headers:
             return False
         if not self._node.peers.security.secret and (not is_loopback or not _FORWARDED_LOWER.isdisjoint(head.headers)):
@@ -82,9 +85,10 @@ class NodeSignatures:
 
     @contextlib.asynccontextmanager
     async def body_of(self, request: web.Request) -> AsyncIterator[bytes]:
-        """The body of a node's request, counted against a memory budget within the block.
+        """Yield the body of a request from a node, charging it to a memory budget for the duration of the block.
 
-        Raises SecretRefused for any other request, before its body is read unless only the body can prove the sender.
+        Raises SecretRefused if the sender is not a node. The body is not read in that case, unless it is needed to
+        verify the signature.
         """
         if not request.get(FROM_NODE):
             async with self._body_of_older_node(request) as body:
@@ -98,7 +102,10 @@ class NodeSignatures:
 
     @contextlib.asynccontextmanager
     async def _body_of_older_node(self, request: web.Request) -> AsyncIterator[bytes]:
-        """The body of a node of the first release, which sends no digest: only the body can prove the signature."""
+        """Yield the body of a request from a first-release node, verifying the signature after reading the body.
+
+        The first release does not send a digest header, so the signature cannot be verified earlier.
+        """
         headers = request.headers
         if signing.DIGEST_HEADER in headers or signing.SIGNATURE_HEADER not in headers or not request.body_exists:
             raise self.refusal(is_local=is_local(request))
@@ -106,7 +113,7 @@ class NodeSignatures:
         if self._may_be_older(request.remote or ""):
             budget, most_bytes = self.bodies, limits.MAX_INTERNAL_BODY_BYTES
         elif request.content_length is None or request.content_length > most_bytes:
-            # Not BodyTooLarge, which is final: the node may repeat the request once its address is known.
+            # BodyTooLarge would be a permanent error. Overloaded lets the node retry once its address is known.
             raise Overloaded(f"the head of a request over {most_bytes} bytes must prove that a node sends it")
         with budget.held() as hold:
             body = await read_body(request, most_bytes, hold)
@@ -121,7 +128,7 @@ class NodeSignatures:
             self._older.add(request.remote or "")
 
     def _may_be_older(self, address: str) -> bool:
-        """Whether a node of the first release is known at an address, in a cluster that may still have such nodes."""
+        """Return True if a first-release node was seen at ``address`` and the feature level still allows such nodes."""
         return address in self._older and self._node.metadata.state.feature_level < 1
 
     def _is_signed(self, request: web.Request, digest: str) -> bool:
@@ -133,7 +140,7 @@ class NodeSignatures:
         )
 
     def refusal(self, *, is_local: bool) -> SecretRefused:
-        """The error for a request that no node has signed; ``is_local``: a program of this machine sends it."""
+        """Return the error for a request without a valid node signature. ``is_local`` is true for a local client."""
         here = self._node.addresses.tcp
         if not self._node.peers.security.secret and not is_local:
             return SecretRefused(
@@ -146,7 +153,7 @@ class NodeSignatures:
 
 
 def is_local(request: web.Request) -> bool:
-    """Whether a program of this machine sends the request, and no proxy; nodes use HTTP/1.1, many proxies 1.0."""
+    """Return True if the request came over loopback without a proxy. Nodes use HTTP/1.1; many proxies use 1.0."""
     return (
         is_between_loopback(request.transport)
         and request.version >= (1, 1)
@@ -155,7 +162,7 @@ def is_local(request: web.Request) -> bool:
 
 
 def is_from_this_machine(request: web.Request) -> bool:
-    """Whether a program of this machine sends the request, also by an address that others reach, and no proxy."""
+    """Return True if the request came from this host without a proxy, over loopback or an external address."""
     transport = request.transport
     peer, own = (None if transport is None else transport.get_extra_info(one) for one in ("peername", "sockname"))
     return is_local(request) or bool(
@@ -164,11 +171,11 @@ def is_from_this_machine(request: web.Request) -> bool:
 
 
 def is_between_loopback(transport: Any) -> bool:
-    """Whether both ends of a connection have loopback addresses."""
+    """Return True if both ends of a connection have loopback addresses."""
     ends = () if transport is None else (transport.get_extra_info("peername"), transport.get_extra_info("sockname"))
     return bool(ends) and all(end and is_loopback_ip(end[0]) for end in ends)
 
 
 def is_loopback_ip(address: str) -> bool:
-    """Whether a numeric address is one of loopback."""
+    """Return True if an IP address is a loopback address."""
     return address.removeprefix("::ffff:").startswith("127.") or address == "::1"

@@ -1,4 +1,4 @@
-"""Verifies passwords: caches the results, and hashes few passwords at a time so that requests keep their cores."""
+"""Verifies passwords, caching the results and limiting concurrent hashing so that it cannot starve requests."""
 
 from __future__ import annotations
 
@@ -22,17 +22,17 @@ if TYPE_CHECKING:
     from dsdbd.http.auth.login_queue import Sender
 
 _THREADS = max(1, min(2, cpu_count() // 2))
-"""A hash takes 50 ms of a core and 16 MB on purpose; clients that guess passwords must not occupy every core."""
+"""A hash deliberately costs 50 ms of CPU time and 16 MB, so password guessing must not be able to use every core."""
 _MAX_WAIT_S = 30.0
-"""Clients time out by then."""
+"""The maximum wait for a password check. Clients have usually timed out by then."""
 _MAX_PASSWORD_CHARS = 8_192
-"""Longer ones are wrong without a check: many of them in the queue would take the memory."""
+"""Longer passwords are rejected without hashing, because a queue full of them would exhaust memory."""
 _TOO_MANY = "too many passwords wait for being checked; repeat the request in a moment"
 _Key = tuple[str, str, bytes]
 
 
 class _Login(NamedTuple):
-    """A password in the queue, and the future of its result."""
+    """A queued password check and the future for its result."""
 
     key: _Key
     credentials: UserPassword
@@ -41,11 +41,11 @@ class _Login(NamedTuple):
 
 
 class PasswordCache:
-    """The results of earlier checks, by keyed digests of the passwords; for one event loop."""
+    """Caches password check results under a keyed digest of the password. Must be used on one event loop."""
 
     def __init__(self) -> None:
         self._key = os.urandom(32)
-        # Apart, so that guesses never evict correct passwords.
+        # Successes and failures are cached separately, so that guesses never evict correct passwords.
         self._results: dict[bool, OrderedDict[_Key, None]] = {True: OrderedDict(), False: OrderedDict()}
         self._waiting: dict[_Key, asyncio.Future[bool]] = {}
         self._queue: LoginQueue[_Login] = LoginQueue()
@@ -54,10 +54,10 @@ class PasswordCache:
         self._threads = ThreadPoolExecutor(_THREADS, thread_name_prefix="dsdb-login")
 
     def known(self, credentials: UserPassword, stored: str | None) -> bool | None:
-        """Whether the password has the hash ``stored``; None if it was not checked lately.
+        """Return the cached result of checking the password against the hash ``stored``, or None if not cached.
 
-        ``stored`` is None for a user who does not exist. It is a part of the key, so that a changed password makes the
-        old results void.
+        ``stored`` is None if the user does not exist. It is part of the cache key, so changing a password invalidates
+        the old results.
         """
         return self._known(self._key_of(credentials, stored))
 
@@ -69,10 +69,10 @@ class PasswordCache:
         return None
 
     async def check(self, credentials: UserPassword, stored: str | None, address: str = "") -> bool:
-        """Whether the password has the hash ``stored``; the check takes as long for a user who does not exist.
+        """Return True if the password matches the hash ``stored``. The check takes equally long for an unknown user.
 
-        Clients at different addresses take turns. Raises Overloaded when this one has too many passwords in the queue,
-        or waits too long; its password is checked all the same, and a later request finds the result.
+        Clients at different addresses are served round-robin. Raises Overloaded if this client has too many pending
+        checks or the wait times out. After a timeout the check still runs, and a later request uses the cached result.
         """
         key = self._key_of(credentials, stored)
         known = self._known(key)
@@ -83,20 +83,20 @@ class PasswordCache:
         result = self._waiting.get(key)
         if result is None:
             result = asyncio.get_running_loop().create_future()
-            # Unknown names are guesses: those of all networks together get one turn.
+            # Unknown user names are probably guesses, so all of them share one turn regardless of their network.
             network = "" if stored is None else network_of(address)
             if not self._queue.add((network, credentials.name), _Login(key, credentials, stored, result)):
                 raise Overloaded(_TOO_MANY)
             self._waiting[key] = result
             self._work()
         try:
-            # Several requests may wait for this result: one that is cancelled must not end the check.
+            # Several requests may wait for this result, so cancelling one request must not cancel the check.
             return await asyncio.wait_for(asyncio.shield(result), _MAX_WAIT_S)
         except TimeoutError:
             raise Overloaded(_TOO_MANY) from None
 
     def _work(self) -> None:
-        """Check the next passwords, one per thread; if all of them have to wait, try again later."""
+        """Start the next password checks, one per thread. If all senders are backing off, schedule a retry."""
         loop = asyncio.get_running_loop()
         while self._working < _THREADS:
             found = self._queue.take(loop.time())
@@ -120,7 +120,7 @@ class PasswordCache:
         error = work.exception()
         if error is not None:
             login.result.set_exception(error)
-            # The error has no reader if the request was cancelled.
+            # Mark the exception as retrieved, because no request awaits it if the request was cancelled.
             login.result.exception()
         else:
             login.result.set_result(work.result())

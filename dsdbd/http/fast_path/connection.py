@@ -1,8 +1,8 @@
-"""The connections of a public address: ordinary writes and queries are handled here, and other requests by aiohttp.
+"""Serves connections to a public address: handles ordinary writes and queries, and passes the rest to aiohttp.
 
-A connection is handed over to aiohttp with its first other request, and taken back with the next ordinary one once
-aiohttp has sent all its responses. Client libraries create a database and then write on the same connection, so they
-would lose the fast path if the connection stayed with aiohttp.
+A connection is handed over to aiohttp when a request arrives that the fast path cannot handle. It is taken back with
+the next ordinary request, once aiohttp has sent all its responses. Client libraries create a database and then write on
+the same connection, so they would lose the fast path if the connection remained with aiohttp.
 """
 
 from __future__ import annotations
@@ -51,15 +51,16 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("http")
 _IDLE_TIMEOUT_S = 3630.0
-"""As in aiohttp, and longer than reverse proxies keep a connection."""
+"""The same timeout as aiohttp's, which is longer than reverse proxies keep an idle connection open."""
 _MAX_PIPELINED_BYTES = 256 << 10
-"""Reading pauses when a client has sent so much before it got its answer."""
+"""Reading is paused once a client has pipelined this many bytes while waiting for a response."""
 
 
 class FastPath:
-    """Makes the connections of one address; use it on the event loop.
+    """The protocol factory for the connections to one address. Must be used on the event loop.
 
-    ``make_aiohttp`` makes the connections of aiohttp. ``samples``: the format of what Prometheus sends.
+    ``make_aiohttp`` creates an aiohttp protocol for requests that the fast path cannot handle. ``samples`` is the body
+    format for Prometheus remote write.
     """
 
     def __init__(
@@ -81,13 +82,13 @@ class FastPath:
         self.log_enabled = log_enabled
         self.requires_tls = requires_tls
         self.connections: dict[FastPathConnection, None] = {}
-        """Oldest first."""
+        """The open connections, oldest first."""
         self.stopping = False
         self._headers_s = -1
         self._headers = self._no_content = b""
 
     def __call__(self) -> FastPathConnection:
-        """The protocol of a new connection."""
+        """Return the protocol object for a new connection."""
         return FastPathConnection(self)
 
     def no_content(self, request_id: str) -> bytes:
@@ -97,7 +98,7 @@ class FastPath:
         return self._no_content % (encoded_id, encoded_id)
 
     def common_headers(self, request_id: str) -> bytes:
-        """Return the last headers of every response."""
+        """Return the trailing headers that are common to all responses."""
         encoded_id = request_id.encode()
         self._renew_headers()
         return self._headers % (encoded_id, encoded_id)
@@ -107,7 +108,7 @@ class FastPath:
         return b"Connection: close\r\n" + self.common_headers(request_id)
 
     def _renew_headers(self) -> None:
-        """Format the headers that all responses of one second share."""
+        """Reformat the common response headers, which contain the date, at most once per second."""
         now_s = int(time.time())
         if now_s != self._headers_s:
             self._headers_s = now_s
@@ -115,12 +116,12 @@ class FastPath:
             self._no_content = b"HTTP/1.1 204 No Content\r\nContent-Type: application/json\r\n" + self._headers
 
     async def stop(self, timeout_s: float) -> None:
-        """Close idle connections, and the others after their answer or the time-out."""
+        """Close idle connections immediately, and busy connections after their response or after the timeout."""
         self.stopping = True
         for connection in list(self.connections):
             connection.close_if_idle()
         deadline_s = time.monotonic() + timeout_s
-        # Polled: an event would slow down every request for the sake of one stop.
+        # Poll, because an event would add overhead to every request only to speed up shutdown.
         while any(one.busy for one in self.connections) and time.monotonic() < deadline_s:  # noqa: ASYNC110 - see above
             await asyncio.sleep(0.01)
         cancelled = [task for connection in list(self.connections) if (task := connection.cancel_query())]
@@ -130,7 +131,7 @@ class FastPath:
 
 
 def _common_headers(now_s: int) -> bytes:
-    """The headers that all responses of a second share, to the end of the head, with two places for the request id."""
+    """Return a template for the common headers and the closing blank line, with two request ID placeholders."""
     return (
         "Request-Id: %b\r\nX-Request-Id: %b\r\nX-Influxdb-Build: OSS\r\n"
         f"X-Influxdb-Version: {INFLUXDB_VERSION}\r\nX-DSDB-Version: {VERSION}\r\n"
@@ -153,12 +154,12 @@ def _request_id(headers: RequestHeaders) -> str:
 
 
 def _outcome_of(response: bytes) -> tuple[int, int]:
-    """Status and size of the body."""
+    """Return the status code and the body size of an encoded response."""
     return int(response[9:12]), len(response) - response.index(HEAD_END) - len(HEAD_END)
 
 
 class FastPathConnection(asyncio.Protocol):
-    """One connection: reads a request, answers it, and reads the next."""
+    """A client connection that processes requests one at a time."""
 
     def __init__(self, path: FastPath) -> None:
         self._path = path
@@ -181,12 +182,12 @@ class FastPathConnection(asyncio.Protocol):
 
     @property
     def transport(self) -> asyncio.Transport | None:
-        """None once the connection is lost."""
+        """The connection's transport, or None once the connection has been lost."""
         return self._transport
 
     @property
     def is_idle(self) -> bool:
-        """Whether every request was answered."""
+        """Whether the connection has no request in progress."""
         if self.busy or self._head is not None:
             return False
         return self._aiohttp is None or self._aiohttp.is_idle
@@ -194,7 +195,7 @@ class FastPathConnection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Wait for the first request."""
         self._transport = cast("asyncio.Transport", transport)
-        # Nodes send requests without TLS to such an address, too; aiohttp's middleware tells them from clients.
+        # Nodes also send plaintext requests to a TLS address; the aiohttp middleware distinguishes them from clients.
         peer = transport.get_extra_info("peername")
         self._address = peer[0] if peer else NO_ADDRESS
         self._must_use_tls = self._path.requires_tls and transport.get_extra_info("sslcontext") is None
@@ -215,7 +216,7 @@ class FastPathConnection(asyncio.Protocol):
         self._timer = asyncio.get_running_loop().call_later(pause_s, check)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Forget the connection; a write that has begun goes on without a reader for its answer."""
+        """Release the connection. A write in progress continues, and its response is discarded."""
         if self._timer is not None:
             self._timer.cancel()
         self._path.connections.pop(self, None)
@@ -229,12 +230,12 @@ class FastPathConnection(asyncio.Protocol):
             self._aiohttp = None
 
     def eof_received(self) -> None:
-        """Let the transport close: a client that waits for an answer keeps its side open."""
+        """Let the transport close on EOF, because a client that still expects a response keeps its side open."""
         if self._aiohttp is not None:
             self._aiohttp.eof_received()
 
     def pause_writing(self) -> None:
-        """Answer no further requests while the client does not read its answers."""
+        """Stop processing requests while the client is not reading its responses."""
         if self._aiohttp is not None:
             self._aiohttp.pause_writing()
         elif self._transport is not None:
@@ -244,7 +245,7 @@ class FastPathConnection(asyncio.Protocol):
                 self._query.pause_writing()
 
     def resume_writing(self) -> None:
-        """Answer again."""
+        """Resume processing requests now that the client is reading responses again."""
         if self._aiohttp is not None:
             self._aiohttp.resume_writing()
         elif self._transport is not None:
@@ -256,12 +257,12 @@ class FastPathConnection(asyncio.Protocol):
             asyncio.get_running_loop().call_soon(self._read_pipelined)
 
     def close_if_idle(self) -> None:
-        """Close the connection unless a request has started; aiohttp closes its own."""
+        """Close the connection unless a request is in progress or aiohttp currently owns the connection."""
         if not self.busy and self._aiohttp is None:
             self.close()
 
     def close(self) -> None:
-        """Close the connection once every answer is sent."""
+        """Close the connection after the buffered responses have been sent."""
         if self._transport is not None and self._aiohttp is None:
             self._transport.close()
 
@@ -276,12 +277,12 @@ class FastPathConnection(asyncio.Protocol):
     # --- requests
 
     def data_received(self, data: bytes) -> None:
-        """Take the next bytes: of a new request, of a body, or for aiohttp."""
+        """Process received bytes as a new request or as body data, or forward them to aiohttp."""
         if self._aiohttp is not None:
             if not (data.startswith(STARTS) and self._aiohttp.can_detach and self._begin(data)):
                 self._aiohttp.data_received(data)
         elif self.busy or self._pipelined or self._is_stalled:
-            # The requests that arrived before come first, and the client has to read their answers.
+            # Buffer the data until earlier requests have finished and the client has read their responses.
             self._pipelined += data
             if len(self._pipelined) > _MAX_PIPELINED_BYTES and self._transport is not None and not self._paused:
                 self._paused = True
@@ -409,7 +410,7 @@ class FastPathConnection(asyncio.Protocol):
         self._answer(error)
 
     def _answer(self, error: BaseException | None) -> None:
-        """Answer the write and begin the next request."""
+        """Send the response to the current write, and start the next request."""
         head = self._head
         assert head is not None, "a write has begun"
         if isinstance(error, DSDBError):
@@ -429,9 +430,9 @@ class FastPathConnection(asyncio.Protocol):
         self._record(head, head.line.path, user, status, size_bytes, request_id)
 
     def _read_pipelined(self) -> None:
-        """Read the requests that arrived before the last answer."""
+        """Process the requests that the client pipelined before the previous response was sent."""
         if self._is_stalled or self.busy:
-            return  # read again after the client, or the write
+            return  # called again when the client resumes reading or the current request finishes
         data, self._pipelined = self._pipelined, b""
         if self._transport is None or self._transport.is_closing():
             return
@@ -446,7 +447,7 @@ class FastPathConnection(asyncio.Protocol):
     def _record(
         self, head: RequestHead | QueryHead, path: str, user: str, status: int, size_bytes: int, request_id: str
     ) -> None:
-        """Count a request that was answered, and write its line of the access log."""
+        """Update the statistics and write the access log line for a completed request."""
         headers, stats = head.headers, self._path.stats
         took_s = self._active_s - self._started_s
         REQUESTS.observe(path, status, took_s)

@@ -18,7 +18,7 @@ _INLINE_GZIP_BYTES = 64 << 10
 
 
 class QueryClient:
-    """The ``Client`` of one query. ``size_bytes`` counts the bytes of the response body that were sent."""
+    """The fast path's ``Client`` for one query. ``size_bytes`` counts the response body bytes sent so far."""
 
     def __init__(
         self,
@@ -29,7 +29,7 @@ class QueryClient:
         user: str,
         request_id: str,
     ) -> None:
-        """``common_headers`` returns the end of a response head for a request ID."""
+        """Create the client. ``common_headers`` returns the trailing response headers for a request ID."""
         self.method = head.method
         self.address = address
         self.user = user
@@ -50,7 +50,7 @@ class QueryClient:
         self.size_bytes = len(body)
 
     async def start(self, content_type: str, headers: Mapping[str, str], *, gzip: bool) -> None:
-        """Start a stream."""
+        """Send the headers of a chunked response."""
         self.is_streaming = True
         if gzip:
             self._compressor, headers = gzip_compressor(), {**headers, "Content-Encoding": "gzip"}
@@ -76,7 +76,7 @@ class QueryClient:
         self._transport.abort()
 
     def common_headers(self) -> bytes:
-        """Return the end of the response head."""
+        """Return the trailing response headers, including the request ID."""
         return self._common_headers(self.request_id)
 
     def _head(self, content_type: str, headers: Mapping[str, str], framing: str) -> bytes:
@@ -94,20 +94,20 @@ class QueryClient:
             raise ConnectionResetError("the client has disconnected")
         self._transport.write(data)
 
-    # --- events of the connection
+    # --- connection events
 
     def pause_writing(self) -> None:
-        """Make ``write`` wait."""
+        """Make ``write`` block until ``resume_writing`` is called."""
         self._resumed = asyncio.Event()
 
     def resume_writing(self) -> None:
-        """Let ``write`` continue."""
+        """Unblock ``write`` now that the transport's buffer has drained."""
         if self._resumed is not None:
             self._resumed.set()
             self._resumed = None
 
     def connection_lost(self) -> None:
-        """Cancel the query."""
+        """Cancel the query because the client has disconnected."""
         self.resume_writing()
         if self._cancelled is not None:
             self._cancelled.cancel()

@@ -1,7 +1,7 @@
-"""Parses the head of an ordinary write or query without building a request object. Pure.
+"""Parses the headers of an ordinary write or query without building a request object. Performs no I/O.
 
-Client libraries and agents send ordinary requests thousands of times a second. A head with anything else
-that HTTP allows is left to aiohttp.
+Client libraries and agents send such requests thousands of times per second. Requests that use any other HTTP feature
+are left to aiohttp.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ STARTS = WRITE_STARTS + QUERY_STARTS
 HEAD_END = b"\r\n\r\n"
 MAX_HEAD_BYTES = 4096
 _MAX_CACHED = 1024
-"""The clients of a daemon send few different headers, and writes few different targets."""
+"""The size of each parse cache. Clients typically send only a few distinct headers and write targets."""
 _VERSION = " HTTP/1.1"
 _HEADER_NAME = re.compile(rb"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 _HEADER_VALUE = re.compile(rb"[\t\x20-\x7e]*")
@@ -47,7 +47,7 @@ _UNSUPPORTED = frozenset(
         b"sec-fetch-site",
     )
 )
-"""Headers of requests that are left to aiohttp."""
+"""A request that has any of these headers is left to aiohttp."""
 _UNIQUE = frozenset(
     (b"content-length", b"content-encoding", b"connection", b"x-request-id", b"request-id", b"authorization")
 )
@@ -59,7 +59,7 @@ class RequestLine(NamedTuple):
     path: str
     params: Mapping[str, str]
     path_qs: str
-    """Path and query for the log, which removes passwords where that was not done before."""
+    """The path and query string for the log, which redacts passwords unless the string is already redacted."""
     target: Target
 
 
@@ -71,9 +71,9 @@ class RequestHeaders(NamedTuple):
     packed: bool
     """Whether the body is gzipped."""
     has_samples: bool
-    """Whether the body is what Prometheus sends: its first version, packed with snappy."""
+    """Whether the body is a snappy-compressed Prometheus remote write 1.0 request."""
     request_id: str
-    """The id that the client sent with the request; empty without one."""
+    """The request ID that the client sent, or an empty string."""
     referer: str
     agent: str
     authorization: str
@@ -99,7 +99,7 @@ class QueryHead(NamedTuple):
 
 
 class RequestHead(NamedTuple):
-    """An ordinary write without its body."""
+    """The request line and headers of an ordinary write."""
 
     line: RequestLine
     headers: RequestHeaders
@@ -167,7 +167,10 @@ def _parameters(query: str) -> dict[str, str] | None:
 
 
 def parse_head(data: bytes) -> tuple[RequestHead | None, int]:
-    """The head of an ordinary write at the start of ``data``, and its length; None for any other request."""
+    """Parse the write request at the start of ``data``, up to its body.
+
+    Returns the parsed head and its length, or ``(None, 0)`` if the request is not an ordinary write.
+    """
     end = data.find(HEAD_END, 0, MAX_HEAD_BYTES)
     head = None if end < 0 else _parse(data[:end])
     return (None, 0) if head is None else (head, end + len(HEAD_END))
@@ -175,7 +178,7 @@ def parse_head(data: bytes) -> tuple[RequestHead | None, int]:
 
 @functools.lru_cache(_MAX_CACHED)
 def _parse(head: bytes) -> RequestHead | None:
-    """The head without its end; clients that write one point a request send the same few."""
+    """Parse a write's request line and headers. Cached, because single-point writers repeat the same headers."""
     if not head.startswith(WRITE_STARTS):
         return None
     first, _, lines = head.partition(b"\r\n")
@@ -198,7 +201,7 @@ def _parse_line(first: bytes) -> RequestLine | None:
         return None
     try:
         pairs = parse_qsl(query, keep_blank_values=True, errors="strict")
-        params = as_meant(dict(reversed(pairs)))  # of several with one name the first one counts
+        params = as_meant(dict(reversed(pairs)))  # if a parameter is repeated, the first value wins
         target = target_of(params)
     except (ValueError, RequestError):
         return None

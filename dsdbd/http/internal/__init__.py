@@ -1,8 +1,8 @@
-"""The API that the nodes of a cluster use between themselves.
+"""The node-to-node API of the cluster.
 
-``routes`` is the table of all endpoints. A request passes the check of its signature, cluster and sender there, and
-then goes to the handler of its subject: ``membership``, ``metadata``, ``points``, ``transfer``, ``repair`` or
-``backup``. ``node_connection`` answers writes and probes, most of the requests, without aiohttp. A handler only takes
-the request apart; the work is done by the package that it calls. Paths, parameters and messages stay as they are,
-because nodes of different versions work in one cluster.
+``routes`` lists all endpoints. It verifies each request's signature, cluster ID and sender, and then calls a handler in
+``membership``, ``metadata``, ``points``, ``transfer``, ``repair`` or ``backup``. ``node_connection`` serves the most
+frequent requests (writes, reads and probes) without aiohttp. Handlers only parse requests and delegate the work to
+other packages. Paths, parameters and messages must not change, because nodes of different versions can run in the same
+cluster.
 """

@@ -1,4 +1,4 @@
-"""Node-to-node endpoints of backup and restore: digests of a shard, and their comparison with a backup's points."""
+"""Node-to-node endpoints for backup and restore, which compute shard digests and compare shards with a backup."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ if TYPE_CHECKING:
 
 
 class BackupHandlers:
-    """Answers the node at which an administrator runs a backup or a restore."""
+    """Serves requests from the node that coordinates a backup or restore."""
 
     def __init__(self, services: Services) -> None:
         self._source = BackupSource(services.node, services.storage)
         self._restore = Restore(services.node, services.storage, services.writer, self._source)
 
     async def digests(self, _: web.Request, body: bytes) -> web.StreamResponse:
-        """Digests of the points that this node holds."""
+        """Return digests of the points stored on this node."""
         return web.Response(body=await self._source.serve_digests(body))
 
     async def compare(self, request: web.Request, body: bytes) -> web.StreamResponse:
-        """Compare points of a backup with those of a shard of this node."""
+        """Compare points from a backup with the points in a local shard."""
         return json_response(await self._restore.serve_compare(int(request.match_info["shard_id"]), body))

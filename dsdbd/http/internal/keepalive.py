@@ -1,4 +1,4 @@
-"""Keeps a connection alive while a long answer to another node is prepared, so that silence means a dead node."""
+"""Sends keep-alive bytes while a slow response is prepared, so that a peer can treat silence as a failure."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ if TYPE_CHECKING:
     from collections.abc import Coroutine
 
 KEEPALIVE_S = 1.0
-"""Pause between keep-alive bytes; far below any sensible shard-mapper-timeout."""
+"""The interval between keep-alive bytes, which is far below any reasonable shard-mapper-timeout."""
 
 
 def detached(making: Coroutine[object, object, bytes]) -> asyncio.Future[bytes]:
-    """Start a task whose error has no reader if the other node disconnects."""
+    """Start a task whose exception is not reported as unhandled if the peer disconnects before it finishes."""
     work = asyncio.ensure_future(making)
     work.add_done_callback(lambda task: task.cancelled() or task.exception())
     return work
 
 
 async def answer_when_done(request: web.Request, making: Coroutine[object, object, bytes]) -> web.StreamResponse:
-    """The bytes that a coroutine makes; it goes on to its end when the other node has gone.
+    """Respond with the bytes that a coroutine returns. The coroutine runs to completion if the peer disconnects.
 
-    An error within ``KEEPALIVE_S`` is raised, a later one is the end of the answer.
+    An error within ``KEEPALIVE_S`` is raised; a later error is sent at the end of the response body.
     """
     work = detached(making)
     await asyncio.wait({work}, timeout=KEEPALIVE_S)

@@ -27,7 +27,7 @@ class LossHandlers:
         self._storage = services.storage
 
     async def acknowledge(self, _request: web.Request, _: bytes) -> web.StreamResponse:
-        """Clear the ``lost`` check; respond with whether it had anything to report."""
+        """Clear the ``lost`` health check, and respond with whether the check was reporting a problem."""
         losses = self._storage.losses
         cleared = bool(losses.incomplete or losses.set_aside)
         try:
@@ -37,7 +37,7 @@ class LossHandlers:
         return json_response({"cleared": cleared})
 
     async def set_aside(self, _request: web.Request, _: bytes) -> web.StreamResponse:
-        """Set aside the shards of the ``recovery`` check; respond with their IDs and their new directory."""
+        """Quarantine the shards that the ``recovery`` check reports, and respond with their IDs and new directory."""
         store = self._storage.require()
         shards = shards_lost_in_recovery(self._node, store)
         if not shards:

@@ -1,4 +1,4 @@
-"""Node-to-node endpoints of membership: probes, joining and leaving, and the open pages of the meta address."""
+"""Node-to-node membership endpoints: probes, joining, leaving, and the meta address's public status pages."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _MAX_CODE_BYTES = 100
 
 
 class MembershipHandlers:
-    """Answers nodes that probe this one, and nodes that join or leave."""
+    """Serves probes from other nodes, and requests to join or leave the cluster."""
 
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -32,7 +32,7 @@ class MembershipHandlers:
         self._admission = services.membership
 
     async def hello(self, request: web.Request, _: bytes) -> web.StreamResponse:
-        """Which cluster this node belongs to, for a node that wants to join."""
+        """Tell a node that wants to join which cluster this node belongs to."""
         answer = self._admission.hello(request.headers.get(signing.SENDER_HEADER, ""))
         return web.Response(body=encode(answer), content_type=JSON)
 
@@ -45,11 +45,11 @@ class MembershipHandlers:
         return web.Response(body=encode(answer), content_type=JSON)
 
     async def probe(self, request: web.Request, _: bytes) -> web.StreamResponse:
-        """The heartbeat."""
+        """Respond to a peer's probe with this node's heartbeat."""
         return web.Response(body=self.heartbeat(request.headers.get(signing.SENDER_HEADER, "")), content_type=JSON)
 
     def heartbeat(self, sender: str) -> bytes:
-        """The clock of this node, and what a node that probes it has to know to send it reads and writes."""
+        """Return the encoded heartbeat: this node's clock, and the state that peers need to route reads and writes."""
         services, node = self._services, self._node
         prober_disk = services.marks.others.get(sender)
         answer = ProbeAnswer(
@@ -78,32 +78,32 @@ class MembershipHandlers:
         return encode(answer)
 
     async def prepare(self, request: web.Request, body: bytes) -> web.StreamResponse:
-        """Check a join before the node changes anything on its disk."""
+        """Validate a join request before the joining node changes anything on its disk."""
         answer = await self._admission.prepare(body, forwarded="forwarded" in request.query)
         return web.Response(body=answer, content_type=JSON)
 
     async def join(self, request: web.Request, body: bytes) -> web.StreamResponse:
-        """Register a node."""
+        """Add the requesting node to the cluster."""
         answer = await self._admission.join(body, forwarded="forwarded" in request.query)
         return web.Response(body=answer, content_type=JSON)
 
     async def moved(self, _: web.Request, body: bytes) -> web.StreamResponse:
-        """Follow a member to its new address."""
+        """Record the new address that a cluster member has announced."""
         return web.Response(body=encode(await announcement.note(self._node, body)), content_type=JSON)
 
     async def vote(self, _: web.Request, body: bytes) -> web.StreamResponse:
-        """Follow the voters as a learner, because this node is to vote."""
+        """Start following the Raft group as a learner, in preparation for becoming a voter."""
         offer = decode_json(body, VoteOffer)
         await self._services.own_vote.take(offer.voters, offer.recovered_ns)
         return web.Response(status=204)
 
     async def leave(self, request: web.Request, body: bytes) -> web.StreamResponse:
-        """Remove a node."""
+        """Remove a node from the cluster."""
         answer = await self._admission.leave(body, forwarded="forwarded" in request.query)
         return web.Response(body=answer, content_type=JSON)
 
     async def redeem(self, request: web.Request) -> web.StreamResponse:
-        """Give the cluster secret to the holder of an invitation; a new machine cannot sign anything yet."""
+        """Exchange an invitation for the cluster secret. The request is unsigned because a new node has no secret."""
         code = await read_body(request, _MAX_CODE_BYTES)
         transport = request.transport
         is_encrypted = transport is not None and transport.get_extra_info("sslcontext") is not None
@@ -111,15 +111,15 @@ class MembershipHandlers:
         return web.Response(body=grant.encode() if "grant" in request.query else grant.secrets[0])
 
     async def take_secret(self, _: web.Request, body: bytes) -> web.StreamResponse:
-        """Run a step of a secret renewal."""
+        """Execute one step of a cluster secret rotation."""
         return web.Response(body=await self._services.keyring.receive(body))
 
     async def peers(self, _: web.Request) -> web.StreamResponse:
-        """``GET /peers``: the addresses of the meta nodes."""
+        """Serve ``GET /peers``, which lists the addresses of the meta nodes."""
         return json_response([meta.tcp_addr for meta in self._node.metadata.state.meta_nodes])
 
     async def status(self, _: web.Request) -> web.StreamResponse:
-        """``GET /status`` of the meta address: this node's view of the Raft group."""
+        """Serve ``GET /status`` on the meta address, which shows this node's view of the Raft group."""
         state = self._services.status.own()
         page = {
             "nodeType": "meta" if self._node.metadata.raft is not None else "data",

@@ -1,4 +1,4 @@
-"""Node-to-node endpoints of the metadata: commands, barriers and the state for nodes that do not vote."""
+"""Node-to-node metadata endpoints: Raft commands, read barriers, and metadata updates for non-voters."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _LEADER_CHECK_S = 0.5
 
 
 class MetadataHandlers:
-    """Answers nodes that change or follow the metadata."""
+    """Serves nodes that propose metadata changes or poll for them."""
 
     def __init__(self, node: LocalNode) -> None:
         self._node = node
@@ -34,13 +34,16 @@ class MetadataHandlers:
         return web.Response(body=answer)
 
     async def barrier(self, _request: web.Request, _: bytes) -> web.StreamResponse:
-        """Wait until this node has applied every change committed so far; the answer is the index."""
+        """Wait until this node has applied all committed changes, and respond with the applied index."""
         self._require_vote()
         await self._node.metadata.barrier(_COMMIT_TIMEOUT_S)
         return web.Response(text=str(self._node.metadata.state.index))
 
     async def follow(self, request: web.Request, _: bytes) -> web.StreamResponse:
-        """Wait for metadata newer than ``index``; the leader's address, a newline, and the state if it is newer."""
+        """Long-poll for metadata newer than ``index``.
+
+        The response contains the leader's address and a newline, followed by the encoded metadata if it is newer.
+        """
         self._require_vote()
         if not self._node.is_member:
             raise Unavailable(f"{self._node.addresses.tcp} is no member yet")
@@ -68,6 +71,6 @@ class MetadataHandlers:
         return metadata.leader() if metadata.has_leader() else ""
 
     def _require_vote(self) -> None:
-        """Raise Unavailable on a node without a vote: followers that forward to each other could form a loop."""
+        """Raise Unavailable on a non-voter, because non-voters that forward requests to each other could loop."""
         if self._node.metadata.raft is None:
             raise Unavailable(f"{self._node.addresses.tcp} {NO_VOTE}")

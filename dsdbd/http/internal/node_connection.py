@@ -1,7 +1,7 @@
-"""Connections that other nodes open for writes, reads and probes, which are most of their requests.
+"""Serves the most frequent node-to-node requests: writes, reads and probes.
 
-These requests are answered without aiohttp, which takes more than twice the processor time. A connection whose request
-is another one, or does not prove in its head that a node sends it, is left to the ordinary server for good.
+These requests bypass aiohttp, which needs more than twice as much CPU time. A connection is handed over to aiohttp
+permanently if it carries any other request, or a request whose headers do not prove that it comes from a node.
 """
 
 from __future__ import annotations
@@ -33,15 +33,16 @@ if TYPE_CHECKING:
 log = structlog.get_logger("http")
 _KEPT_ALIVE_HEAD = f"HTTP/1.1 200 OK\r\nContent-Type: {KEPT_ALIVE}\r\nTransfer-Encoding: chunked\r\n\r\n".encode()
 _MAX_EARLY_BYTES = 64 << 10
-"""Nodes wait for an answer before they send the next request."""
+"""The limit on pipelined data. Nodes wait for a response before they send the next request."""
 
 
 class NodeRoute(NamedTuple):
-    """A route whose requests are answered here; ``name``: of the route in the metrics.
+    """A node-to-node route that is served without aiohttp. ``name`` is the route's label in the metrics.
 
-    ``begin`` gets the path, matched by ``path``, and the headers of a request when its head has come. It gives the
-    function that answers the body: with the body of a 200, empty for a 204. Both may raise DSDBError.
-    ``is_read``: the response may take long and is kept alive; it is cancelled if the connection closes.
+    ``begin`` is called with the ``path`` match and the headers as soon as the headers have arrived. It returns a
+    function that takes the request body and returns the response body: non-empty for a 200, or empty for a 204. Both
+    functions may raise DSDBError. If ``is_read`` is true, the response may be slow, so keep-alive bytes are sent, and
+    the work is cancelled if the connection closes.
     """
 
     method: str
@@ -52,7 +53,7 @@ class NodeRoute(NamedTuple):
 
 
 class NodeConnections:
-    """What these connections share; use it on the event loop."""
+    """The state shared by all node-to-node connections that bypass aiohttp. Must be used on the event loop."""
 
     def __init__(self, signatures: NodeSignatures, routes: tuple[NodeRoute, ...]) -> None:
         self.signatures = signatures
@@ -61,7 +62,7 @@ class NodeConnections:
         self._routes = routes
 
     def route_of(self, head: signing.SignedHead) -> tuple[NodeRoute, re.Match[str]] | None:
-        """The route of a request and its path; None for one that is left to the ordinary server."""
+        """Return the route and the path match for a request, or None if aiohttp must handle the request."""
         for route in self._routes:
             path = route.path.fullmatch(head.path_qs) if head.method == route.method else None
             if path is not None:
@@ -69,7 +70,7 @@ class NodeConnections:
         return None
 
     async def stop(self, timeout_s: float) -> None:
-        """Close idle connections, and the others after their answer or the time-out."""
+        """Close idle connections immediately, and busy connections after their response or after the timeout."""
         self.stopping = True
         deadline_s = time.monotonic() + timeout_s
         while self.open and time.monotonic() < deadline_s:
@@ -81,10 +82,10 @@ class NodeConnections:
 
 
 class NodeConnection(asyncio.Protocol):
-    """One connection: reads a request, answers it, and reads the next."""
+    """A connection from another node that processes requests one at a time."""
 
     def __init__(self, shared: NodeConnections, make_ordinary: Callable[[], asyncio.Protocol]) -> None:
-        """``make_ordinary`` makes the protocol of a connection that is left to the ordinary server."""
+        """Create the connection. ``make_ordinary`` creates the protocol that takes over for unsupported requests."""
         self._shared = shared
         self._body = ArrivingBody(shared.signatures.bodies)
         self._make_ordinary = make_ordinary
@@ -105,7 +106,7 @@ class NodeConnection(asyncio.Protocol):
         self._shared.open.add(self)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Forget the connection; a write that has begun goes on without a reader for its answer."""
+        """Release the connection. A write in progress continues, and its response is discarded."""
         del exc
         self._transport = None
         self._shared.open.discard(self)
@@ -115,17 +116,17 @@ class NodeConnection(asyncio.Protocol):
             self._task.cancel()
 
     def close_if_idle(self) -> None:
-        """Close the connection unless a request has begun."""
+        """Close the connection unless a request is in progress."""
         if self._route is None:
             self.close()
 
     def close(self) -> None:
-        """Close the connection once every answer is sent."""
+        """Close the connection after the buffered responses have been sent."""
         if self._transport is not None:
             self._transport.close()
 
     def data_received(self, data: bytes) -> None:
-        """Take the next bytes: of a new request or of a body."""
+        """Process received bytes as a new request or as part of the current body."""
         if self._task is not None:
             self._early += data
             if len(self._early) > _MAX_EARLY_BYTES:
@@ -136,7 +137,7 @@ class NodeConnection(asyncio.Protocol):
             self._begin(data)
 
     def _begin(self, data: bytes) -> None:
-        """Begin a request, or leave the connection to the ordinary server."""
+        """Start a request, or hand the connection over to the regular HTTP server."""
         assert self._transport is not None, "data come from it"
         head = signing.read_head(data)
         found = None if head is None else self._shared.route_of(head)
@@ -170,7 +171,7 @@ class NodeConnection(asyncio.Protocol):
             self._task = asyncio.get_running_loop().create_task(self._serve())
 
     async def _serve(self) -> None:
-        """Answer the request, and begin the next."""
+        """Process the current request, send its response, and start the next request."""
         assert self._route is not None, "a request has begun"
         status, answer = 500, b""
         if self._route.is_read:
@@ -194,7 +195,7 @@ class NodeConnection(asyncio.Protocol):
                     self.data_received(early)
 
     def _keep_alive(self) -> None:
-        """Send a byte of a response that is not ready, as ``keepalive.keep_alive`` does."""
+        """Send a keep-alive byte while the response is not ready, as ``keepalive.keep_alive`` does."""
         if self._transport is not None:
             self._transport.write((b"" if self._is_kept_alive else _KEPT_ALIVE_HEAD) + b"1\r\n" + TAG_ALIVE + b"\r\n")
             self._is_kept_alive = True

@@ -1,4 +1,4 @@
-"""Node-to-node endpoints of points: replicate writes and deletions, read shards, list and kill queries."""
+"""Node-to-node data endpoints: replicate writes and deletes, read shards, and list and kill queries."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _batches_decoder = msgpack_decoder(list[ShardBatch])
 
 
 class PointHandlers:
-    """Answers the coordinators of other nodes."""
+    """Serves write, delete and read requests from coordinators on other nodes."""
 
     def __init__(self, services: Services) -> None:
         self._node = services.node
@@ -41,9 +41,9 @@ class PointHandlers:
         self._versions = services.versions
 
     def begin_write(self, shard_id: int, query: Mapping[str, str]) -> Callable[[bytes], Awaitable[bytes]]:
-        """Begin to store a batch in a shard, whose bytes may still be under way; the result takes them.
+        """Start a write to a shard before its body has arrived, and return the function that stores the body.
 
-        The lowest version that a new write may have is that of now: a slow link must not make it look like an old one.
+        The minimum acceptable write version is captured now, so that a slow link cannot make a new write look outdated.
         """
         index, hint = query.get("index", "0"), query.get("hint", "")
         floor = self._versions.floor() if "new" in query else 0
@@ -70,7 +70,7 @@ class PointHandlers:
         return write
 
     async def delete(self, request: web.Request, body: bytes) -> web.StreamResponse:
-        """Delete points; the deletion goes on to its end when the coordinator has gone."""
+        """Delete points. The delete runs to completion even if the coordinator disconnects."""
 
         async def delete() -> bytes:
             await self._deleter.receive(body)
@@ -88,12 +88,12 @@ class PointHandlers:
             raise
 
     async def read(self, request: web.Request, body: bytes) -> web.StreamResponse:
-        """Read shards; the work is cancelled when the coordinator has gone."""
+        """Read shards for a coordinator, and cancel the read if the coordinator disconnects."""
         cancelled = Cancellation()
         with cancel_when_gone(request, cancelled):
             when_behind = next(one for one in WhenBehind if one in request.query_string)
             work = asyncio.create_task(self._reader.serve(body, cancelled, when_behind))
-            # The error has no reader when the coordinator has gone.
+            # Mark the exception as retrieved, because nothing awaits the task if the coordinator has disconnected.
             work.add_done_callback(lambda task: task.cancelled() or task.exception())
             try:
                 await asyncio.wait({work}, timeout=KEEPALIVE_S)
@@ -108,15 +108,15 @@ class PointHandlers:
         return web.Response(body=await self._writer.admission.serve(body))
 
     async def read_small(self, _request: web.Request, _: bytes) -> web.StreamResponse:
-        """Nodes of the first release ask here first; an empty answer sends them to ``/internal/read``."""
+        """Return an empty response, which makes first-release nodes fall back to ``/internal/read``."""
         return web.Response()
 
     async def queries(self, request: web.Request, _: bytes) -> web.StreamResponse:
-        """The running queries of this node."""
+        """Return the queries that are running on this node."""
         return web.Response(body=own_queries(self._node, self._queries, checks_databases="databases" in request.query))
 
     async def kill_query(self, request: web.Request, _: bytes) -> web.StreamResponse:
-        """End a query of this node."""
+        """Kill a query that is running on this node."""
         self._queries.kill(int(request.match_info["qid"]), request.query.get("user", ""))
         return web.Response(status=204)
 

@@ -1,4 +1,4 @@
-"""Node-to-node endpoints of anti-entropy: digests and rows of this node's replicas, and the order to complete them."""
+"""Node-to-node anti-entropy endpoints: digests and rows of local replicas, and read repair requests."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class RepairHandlers:
-    """Answers nodes that compare replicas."""
+    """Serves nodes that compare their replicas with this node's replicas."""
 
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -31,20 +31,20 @@ class RepairHandlers:
         return self._services.repair
 
     async def summaries(self, request: web.Request, body: bytes) -> web.StreamResponse:
-        """One digest per shard."""
+        """Return one digest for each requested shard."""
         return await answer_when_done(request, self._repair().digest_server.summaries(body))
 
     async def digests(self, request: web.Request, body: bytes) -> web.StreamResponse:
-        """The digests of a shard's parts."""
+        """Return the digests of the individual parts of a shard."""
         return await answer_when_done(request, self._repair().digest_server.digests(body))
 
     async def export(self, request: web.Request, body: bytes) -> web.StreamResponse:
-        """The rows of the parts that differ."""
+        """Stream the rows of the parts of a shard whose digests differ."""
         async with contextlib.aclosing(self._repair().digest_server.export(body)) as frames:
             return await stream_body(request, web.StreamResponse(), frames)
 
     async def complete(self, request: web.Request, body: bytes) -> web.StreamResponse:
-        """Complete this node's replica from the other owners before it is read with quorum."""
+        """Repair this node's replica from the other owners before a quorum read."""
         return await answer_when_done(request, self._repair().read_repair.answer(body))
 
     async def serve_complete(self, body: bytes) -> bytes:
@@ -52,7 +52,7 @@ class RepairHandlers:
         return await asyncio.shield(detached(self._repair().read_repair.answer(body)))
 
     async def recent_writes(self, _request: web.Request, body: bytes) -> web.StreamResponse:
-        """The shards that this node, as a coordinator, wrote to shortly before another one was lost."""
+        """Return the shards that this node wrote to, as a coordinator, shortly before another node went down."""
         return web.Response(body=await self._repair().crashed_coordinators.answer_recent_writes(body))
 
     async def progress(self, _request: web.Request, _: bytes) -> web.StreamResponse:

@@ -1,4 +1,4 @@
-"""The table of node-to-node endpoints, and the check that every signed request passes."""
+"""The routing table for node-to-node endpoints, and the checks that apply to every signed request."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from dsdbd.http.auth.node_signature import NodeSignatures
 
     Handler = Callable[[web.Request, bytes], Awaitable[web.StreamResponse]]
-    """Answers a request whose body was read and whose sender is a node of the cluster."""
+    """A handler that is called after the request's body has been read and its sender verified as a cluster node."""
 
 _SHARD = re.compile(r"/internal/shards/([0-9]{1,18})(?:\?(.*))?")
 _BATCHES = re.compile(BATCHES_PATH + r"(?:\?index=([0-9]{1,18}))?")
@@ -51,7 +51,7 @@ _FILES = "/internal/files/{token:[0-9a-f]{32}}"
 
 
 class NodeApi:
-    """The endpoints of one node for the others."""
+    """The endpoints that a node exposes to the other nodes of the cluster."""
 
     def __init__(self, services: Services, signatures: NodeSignatures) -> None:
         self._node = services.node
@@ -66,7 +66,7 @@ class NodeApi:
         self._losses = LossHandlers(services)
 
     def node_routes(self) -> list[web.RouteDef]:
-        """Routes of the node-to-node address; joining works there, too, so that either port may be named."""
+        """Return the routes of the node-to-node address. They include joining, so a new node can use either port."""
         signed, membership, metadata, points = self._signed, self._membership, self._metadata, self._points
         transfer, repair, backup = self._transfer, self._repair, self._backup
         return [
@@ -110,25 +110,26 @@ class NodeApi:
         ]
 
     def meta_routes(self) -> list[web.RouteDef]:
-        """Routes of the meta HTTP address: the above, and the pages that need no signature."""
+        """Return the routes of the meta HTTP address: the node-to-node routes plus the unsigned status pages."""
         membership = self._membership
         return [*self.node_routes(), web.get("/peers", membership.peers), web.get("/status", membership.status)]
 
     async def leader_page(self, _: web.Request) -> web.StreamResponse:
-        """``GET /ping`` of the meta address: the leader's address as this node knows it, as text."""
+        """Serve ``GET /ping`` on the meta address, which returns the current leader's address as plain text."""
         return web.Response(text=self._node.metadata.leader())
 
     async def metadata_page(self, request: web.Request) -> web.StreamResponse:
-        """``GET /?index=N``: wait for metadata newer than N; the leader's address, a newline, the encoded state."""
+        """Serve ``GET /?index=N``: wait for metadata newer than N, and return it after the leader's address."""
         return await self._signed(self._metadata.follow)(request)
 
     def connections(self) -> NodeConnections:
-        """The connections for writes, reads and probes of other nodes."""
+        """Return the server that handles other nodes' writes, reads and probes without aiohttp."""
         writes = NodeRoute("POST", _SHARD, "/internal/shards/{shard_id}", self._begin_write)
         batches = NodeRoute("POST", _BATCHES, BATCHES_PATH, self._begin_batches)
         probes = NodeRoute("GET", re.compile("/cluster/pulse"), "/cluster/pulse", self._begin_probe)
         reads = NodeRoute("POST", _READ, "/internal/read", self._begin_read, is_read=True)
-        # Read repairs use the connections of reads, which one request for another route would hand over to aiohttp.
+        # Read repairs share connections with reads, so they must be served here or the connection would move to
+        # aiohttp.
         repairs = NodeRoute("POST", re.compile(COMPLETE_PATH), COMPLETE_PATH, self._begin_read_repair, is_read=True)
         return NodeConnections(self._signatures, (reads, batches, writes, probes, repairs))
 
@@ -161,7 +162,7 @@ class NodeApi:
         return answer
 
     async def _write_shard(self, request: web.Request) -> web.StreamResponse:
-        """A write of a node of the first release, whose head does not prove who sends it."""
+        """Store a write from a first-release node, whose headers alone do not authenticate the sender."""
         write = self._points.begin_write(int(request.match_info["shard_id"]), request.query)
 
         async def answer(_: web.Request, body: bytes) -> web.StreamResponse:
@@ -173,7 +174,7 @@ class NodeApi:
     def _signed(
         self, handler: Handler, *, any_cluster: bool = False
     ) -> Callable[[web.Request], Awaitable[web.StreamResponse]]:
-        """Check signature, cluster and sender before ``handler``; ``any_cluster``: the signature only."""
+        """Wrap ``handler`` with signature, cluster and sender checks. ``any_cluster`` checks only the signature."""
 
         async def checked(request: web.Request) -> web.StreamResponse:
             async with self._signatures.body_of(request) as body:

@@ -1,4 +1,4 @@
-"""Node-to-node endpoints of shard transfer: list and read the files of a shard, report sizes, take over late writes."""
+"""Node-to-node shard transfer endpoints: list and read a shard's files, report sizes, and accept late writes."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _MAX_DIGITS = 18
 
 
 class TransferHandlers:
-    """Answers nodes that copy shards from this one, or hand them over to it."""
+    """Serves nodes that copy shards from this node or hand shards over to it."""
 
     def __init__(self, services: Services) -> None:
         node, versions = services.node, services.versions
@@ -52,7 +52,7 @@ class TransferHandlers:
         return web.Response(body=encode(listing))
 
     async def read_file(self, request: web.Request, _: bytes) -> web.StreamResponse:
-        """One file from ``offset`` and its digest. A disk that fails meanwhile breaks off the connection."""
+        """Stream a shard file from ``offset``, followed by its digest. A disk error aborts the connection."""
         token, index = request.match_info["token"], int(request.match_info["index"])
         text = request.query.get("offset", "0")
         if not text.isdecimal() or len(text) > _MAX_DIGITS:
@@ -64,12 +64,12 @@ class TransferHandlers:
             return await stream_body(request, response, pieces)
 
     async def close_files(self, request: web.Request, _: bytes) -> web.StreamResponse:
-        """End the lease of a token."""
+        """Release the lease on a shard's files that the token identifies."""
         await self._files.close(request.match_info["token"])
         return web.Response(status=204)
 
     async def sizes(self, _: web.Request, body: bytes) -> web.StreamResponse:
-        """The sizes of shards and of the hint queue, and how fast this node may send."""
+        """Return the sizes of the requested shards and of the hint queue, and this node's transfer rate limit."""
         try:
             sizes = await self._files.sizes(frozenset(decode_request(body, SizesRequest).shard_ids))
         except OSError as error:
@@ -78,13 +78,13 @@ class TransferHandlers:
         return web.Response(body=encode(SizesAnswer(sizes, rate, self._handoff.counters["bytes"])))
 
     async def absorb(self, _: web.Request, body: bytes) -> web.StreamResponse:
-        """Store the writes that a former owner received after its files were copied."""
+        """Store the writes that a shard's previous owner received after its files were copied."""
         return web.Response(body=await self._final_sync.receive(body))
 
     async def absorb_older(self, _: web.Request, body: bytes) -> web.StreamResponse:
-        """Store the rows of an older copy that cannot have been deleted since."""
+        """Store those rows of an outdated replica that cannot have been deleted in the meantime."""
         return web.Response(body=await self._older_sync.receive(body))
 
     async def progress(self, _request: web.Request, _: bytes) -> web.StreamResponse:
-        """The transfers to this node."""
+        """Return the progress of the shard transfers to this node."""
         return json_response(self._transfer.progress())

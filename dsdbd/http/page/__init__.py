@@ -1,9 +1,9 @@
-"""The page for people: look at data and cluster in a browser.
+"""The web UI, for exploring data and inspecting the cluster in a browser.
 
-``assets.py`` serves ``files/`` as they are: ES modules without a build step, which use the API that every client has.
-The page has the rights of the person who logs in, and none without a login where the cluster asks for one.
+``assets.py`` serves ``files/`` unchanged. They are ES modules that need no build step and use only the public API. The
+web UI has the privileges of the logged-in user; if authentication is enabled, it has none until a user logs in.
 
-In ``files/``, ``main.js`` chooses a view by the address. A view is a function ``show(root, params, signal)``: it fills
-the element ``root``, and stops its work when ``signal`` is aborted. Elements are built by ``dom.js`` only, which makes
-a text node of every text, so that no name and no value is ever run.
+In ``files/``, ``main.js`` selects a view based on the URL. A view is a function ``show(root, params, signal)`` that
+fills the element ``root`` and stops working when ``signal`` is aborted. Only ``dom.js`` creates elements, and it
+inserts every string as a text node, so names and values can never be executed as code.
 """

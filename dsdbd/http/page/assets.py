@@ -1,4 +1,4 @@
-"""Serves the files of the page from memory."""
+"""Serves the web UI's static files from memory."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ if TYPE_CHECKING:
 FILES = Path(__file__).parent / "files"
 _INDEX = "index.html"
 _HEADERS = {
-    # The page loads and sends nothing but from and to the address it came from, and no text in it can become a script.
+    # The web UI may communicate only with its own origin, and inline scripts are not allowed.
     "Content-Security-Policy": (
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; "
         "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
     ),
     "X-Content-Type-Options": "nosniff",
     "Referrer-Policy": "no-referrer",
-    # A browser asks each time whether the file is still the same, so that an upgrade shows at once.
+    # Browsers revalidate the file on every load, so an upgrade takes effect immediately.
     "Cache-Control": "no-cache",
     "Vary": "Accept-Encoding",
 }
@@ -31,7 +31,7 @@ _TYPES = {".js": "text/javascript", ".css": "text/css", ".html": "text/html", ".
 
 
 class Asset(msgspec.Struct, frozen=True):
-    """A file of the page, as it is and packed."""
+    """A static file of the web UI, both uncompressed and gzipped."""
 
     content: bytes
     packed: bytes
@@ -40,7 +40,7 @@ class Asset(msgspec.Struct, frozen=True):
 
 
 def read_assets(folder: Path) -> dict[str, Asset]:
-    """The files below ``folder`` by relative path."""
+    """Read the static files under ``folder``, and return them keyed by relative path."""
     found = {}
     for path in sorted(folder.rglob("*")):
         if path.suffix not in _TYPES:
@@ -56,17 +56,17 @@ def read_assets(folder: Path) -> dict[str, Asset]:
 
 
 class PageFiles:
-    """The routes of the page."""
+    """The HTTP handlers that serve the web UI."""
 
     def __init__(self) -> None:
         self._assets: Mapping[str, Asset] | None = None
 
     def routes(self) -> list[web.RouteDef]:
-        """Those of all files but the first one, which ``index`` serves."""
+        """Return the route for the static files. The start page is served by ``index``."""
         return [web.get("/page/{path:.+}", self._file)]
 
     async def index(self, request: web.Request) -> web.StreamResponse:
-        """``GET /``; load balancers find a status that says that the node works."""
+        """Serve the web UI's start page at ``GET /``. Load balancers take its status as a sign that the node is up."""
         return self._answer(request, _INDEX)
 
     async def _file(self, request: web.Request) -> web.StreamResponse:
@@ -74,7 +74,7 @@ class PageFiles:
 
     def _answer(self, request: web.Request, path: str) -> web.StreamResponse:
         if self._assets is None:
-            # Read with the first request, because most nodes are never looked at.
+            # Loaded lazily, because the web UI is never opened on most nodes.
             self._assets = read_assets(FILES)
         asset = self._assets.get(path)
         if asset is None:

@@ -1,6 +1,6 @@
-"""What every request needs, whatever its endpoint: bodies within limits, responses, errors, statistics and logs.
+"""Code shared by all endpoints: size-limited bodies, responses, errors, statistics and logging.
 
-A request passes the ``middleware`` first, which turns errors into responses and writes the access log. Handlers read
-bodies with ``request_body``, and build responses with ``responses``. ``client_disconnect`` cancels the work for a
-client that has gone.
+A request first passes through ``middleware``, which converts errors into responses and writes the access log. Handlers
+read bodies with ``request_body`` and build responses with ``responses``. ``client_disconnect`` cancels a request's work
+when its client disconnects.
 """

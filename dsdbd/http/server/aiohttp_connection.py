@@ -1,7 +1,7 @@
-"""A connection served by aiohttp, which tracks its own progress and does not quote requests that it cannot parse.
+"""An aiohttp connection that tracks request boundaries and does not echo requests that it cannot parse.
 
-aiohttp quotes the line that it cannot parse, in the answer and in the log; the line may hold a password, a token or
-kilobytes of anything.
+By default, aiohttp quotes an unparsable line in both the response and the log. That line may contain a password, a
+token or kilobytes of arbitrary data.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ log = structlog.get_logger("http")
 _QUOTED = re.compile(r"""(?:bytearray\()?b?['"](?:([!#$%&*+.^_`|~0-9A-Za-z-]{1,40}):)?.*""", re.DOTALL)
 _HEAD_END = b"\r\n\r\n"
 _HTTP_2 = "Pause on PRI/Upgrade"
-"""The words of aiohttp's parser for the first bytes of HTTP/2."""
+"""The error text that aiohttp's parser produces for the HTTP/2 connection preface."""
 
 
 def reason_of(message: str) -> str:
-    """The reason in a message of aiohttp, with the name of the quoted header and without its value. Pure."""
+    """Return the reason from an aiohttp parser error, keeping a quoted header's name but removing its value."""
     if _HTTP_2 in message:
         return (
             "it speaks HTTP/2 or gRPC, as queries of InfluxDB 3 and senders of OpenTelemetry do; use HTTP/1.1: "
@@ -68,7 +68,7 @@ class AiohttpConnection(web.RequestHandler):
         self._is_writing_paused = False
         self._unanswered = 0
         self._missing_bytes: int | None = 0
-        """The bytes that complete the current request; None once the boundaries of requests are unknown."""
+        """The number of bytes left in the current request, or None once the request boundaries are unknown."""
 
     @property
     def can_detach(self) -> bool:
@@ -100,12 +100,12 @@ class AiohttpConnection(web.RequestHandler):
         return response, is_reset
 
     def pause_writing(self) -> None:
-        """Note that the client does not read its responses."""
+        """Record that the client has stopped reading responses."""
         self._is_writing_paused = True
         super().pause_writing()
 
     def resume_writing(self) -> None:
-        """Note that the client reads again."""
+        """Record that the client has resumed reading responses."""
         self._is_writing_paused = False
         super().resume_writing()
 
@@ -116,7 +116,7 @@ class AiohttpConnection(web.RequestHandler):
         exc: BaseException | None = None,
         message: str | None = None,
     ) -> web.StreamResponse:
-        """Answer a request that failed outside of every handler, and close the connection."""
+        """Respond to a request that failed before reaching a handler, and close the connection."""
         if not isinstance(exc, HttpProcessingError):
             return super().handle_error(request, status, exc, message)
         reason = reason_of(exc.message)

@@ -1,4 +1,4 @@
-"""ArrivingBody: bodies that connections read without aiohttp, part by part, within the memory for bodies."""
+"""Collects request bodies incrementally, within a memory budget, for connections that bypass aiohttp."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ if TYPE_CHECKING:
 
 
 class ArrivingBody:
-    """The body of one request after the other, each of a size that its head gives.
+    """A reusable buffer for one request body at a time, whose size is known from the headers.
 
-    A refused body is read to its end and dropped: not every client reads an answer before it has sent all, and the
-    connection can carry the next request. ``hold``: the memory that the request counts for.
+    A rejected body is still read to the end and discarded, because some clients do not read the response until they
+    have sent everything, and so that the connection can be reused. ``hold`` is the memory charged to the request.
     """
 
     def __init__(self, budget: ByteBudget) -> None:
@@ -25,12 +25,12 @@ class ArrivingBody:
         self._refusal: DSDBError | None = None
 
     def begin(self, size_bytes: int, refusal: DSDBError | None = None) -> None:
-        """Expect a body; ``refusal``: what ``take`` raises in any case."""
+        """Start a body of ``size_bytes`` bytes. If ``refusal`` is set, the body is discarded and ``take`` raises it."""
         self.missing_bytes = size_bytes
         self._refusal = refusal
 
     def add(self, data: bytes) -> bytes:
-        """Take in the next bytes of the connection and return those behind the body."""
+        """Append received bytes to the body, and return any bytes that follow the end of the body."""
         surplus = b""
         if len(data) > self.missing_bytes:
             data, surplus = data[: self.missing_bytes], data[self.missing_bytes :]
@@ -45,13 +45,13 @@ class ArrivingBody:
         return surplus
 
     def take(self) -> bytes:
-        """The whole body, which is not kept any longer; raises what it was refused for."""
+        """Return the complete body and clear the buffer. If the body was rejected, raise that error instead."""
         if self._refusal is not None:
             raise self._refusal
         parts, self._parts = self._parts, []
         return parts[0] if len(parts) == 1 else b"".join(parts)
 
     def release(self) -> None:
-        """Drop the body, and count it no more."""
+        """Discard the body and release its share of the memory budget."""
         self._parts = []
         self.hold.release()

@@ -1,4 +1,4 @@
-"""The audit log: one line in the daemon's log for each operation that changes the cluster, with who requested it."""
+"""The audit log: a line in the daemon log for each operation that changes the cluster, and who requested it."""
 
 from __future__ import annotations
 

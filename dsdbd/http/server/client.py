@@ -78,7 +78,7 @@ class AiohttpClient:
         return web.Response(body=body, content_type=content_type, headers=headers)
 
     async def start(self, content_type: str, headers: Mapping[str, str], *, gzip: bool) -> None:
-        """Start a stream."""
+        """Send the status and headers of a streamed response."""
         self._stream = web.StreamResponse(headers=headers)
         self._stream.content_type = content_type
         if gzip:
@@ -102,5 +102,5 @@ class AiohttpClient:
             self._request.transport.abort()
 
     def cancel_when_gone(self, cancelled: Cancellation) -> contextlib.AbstractContextManager[None]:
-        """Return a context that polls the connection."""
+        """Return a context that polls the connection and cancels the query if the client disconnects."""
         return cancel_when_gone(self._request, cancelled)

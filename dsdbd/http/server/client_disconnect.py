@@ -18,9 +18,9 @@ _CHECK_S = 0.25
 
 @contextlib.contextmanager
 def cancel_when_gone(request: web.Request, cancelled: Cancellation) -> Iterator[None]:
-    """Within the block, check the connection four times a second; cancel the work when it is closed.
+    """Poll the connection four times per second within the block, and cancel the work if it closes.
 
-    Also cancels when the block ends with an error, so that no worker thread goes on.
+    The work is also cancelled if the block raises an exception, so that no worker thread keeps running.
     """
     loop = asyncio.get_running_loop()
 

@@ -1,4 +1,4 @@
-"""Middleware of every request: errors become answers, durations are measured, and the access log gets a line."""
+"""Middleware for all requests: converts errors into responses, measures durations and writes the access log."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ log = structlog.get_logger("http")
 CLIENT_GONE = 499
 INTERNAL_ERROR = "internal error; the daemon's log has the details"
 _LONG_PATHS = tuple(f"{path}?" for path in (*QUERY_PATHS, *WRITE_PATHS))
-"""Requests whose URL holds statements and targets, which people search the log for."""
+"""Paths whose URLs are logged at greater length, because operators search the log for statements and targets."""
 
 
 @web.middleware
 async def answer_errors(request: web.Request, handler: Handler) -> web.StreamResponse:
-    """Turn every error into an answer; a bug of dsdbd becomes a plain 500 and a log line with its traceback."""
+    """Convert every exception into a response. An unexpected one becomes a 500 and is logged with a traceback."""
     try:
         return await handler(request)
     except DSDBError as error:
@@ -59,9 +59,9 @@ async def answer_errors(request: web.Request, handler: Handler) -> web.StreamRes
 
 
 def refuse_plain(is_for_nodes: Callable[[web.Request], bool]) -> Middleware:
-    """Middleware that refuses a client's request without TLS, because everybody could read what follows.
+    """Return middleware that rejects plaintext client requests on a TLS address.
 
-    Nodes send their requests without TLS; the handler checks their signatures.
+    Requests from other nodes are exempt; their handlers verify their signatures.
     """
 
     @web.middleware
@@ -74,23 +74,24 @@ def refuse_plain(is_for_nodes: Callable[[web.Request], bool]) -> Middleware:
 
 
 def _broken_off(request: web.Request) -> web.Response:
-    """Close the connection: after a part of the answer nothing else tells the client that the rest is missing."""
+    """Abort the connection, which is the only way to tell the client that a partial response is incomplete."""
     if request.transport is not None:
         request.transport.abort()
     return _client_gone()
 
 
 def _client_gone() -> web.Response:
-    """The answer to a client that has disconnected; only the access log reads it."""
+    """Return a placeholder response for a disconnected client. Only the access log uses it."""
     return web.Response(status=CLIENT_GONE)
 
 
 def access_log(
     stats: RequestStats, check_signature: Callable[[web.Request], None], *, enabled: bool, tracing: bool
 ) -> Middleware:
-    """Middleware that measures and counts every request and logs it in the combined log format.
+    """Return middleware that times and counts every request, and logs it in the combined log format.
 
-    ``check_signature`` marks requests of nodes. ``enabled`` logs the requests of clients, ``tracing`` those of nodes.
+    ``check_signature`` marks requests that come from nodes. Client requests are logged if ``enabled`` is true, and node
+    requests if ``tracing`` is true.
     """
 
     @web.middleware
@@ -155,9 +156,9 @@ def access_line(
     request_id: str,
     took_s: float,
 ) -> str:
-    """One request in the combined log format, with its id and its duration in seconds.
+    """Format a request in the combined log format, followed by its request ID and its duration in seconds.
 
-    Every text of a client is cut to a short length: otherwise any client could fill the disk with log lines.
+    All client-supplied strings are truncated, so that a client cannot fill the disk with long log lines.
     """
     when = _time_text(int(time.time()))
     path = redact(_cut(path_qs, MAX_LOGGED_PATH_CHARS if path_qs.startswith(_LONG_PATHS) else MAX_LOGGED_HEADER_CHARS))

@@ -1,4 +1,4 @@
-"""Reads request bodies within limits, and unpacks gzip and snappy."""
+"""Reads request bodies subject to size limits, and decompresses gzip and snappy."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from dsdbd.cluster.load.byte_budget import Hold
 
 _INLINE_BYTES = 4096
-"""Packed bodies up to this size are unpacked on the event loop: to 4 MB at most, in a few milliseconds."""
+"""Bodies up to this size are decompressed on the event loop. They expand to at most 4 MB in a few milliseconds."""
 _MAX_VARINT_BYTES = 5
 _GZIP = 16 + zlib.MAX_WBITS
 GZIP_MAGIC = b"\x1f\x8b\x08"
@@ -25,12 +25,10 @@ _HEADER_BYTES = 10
 async def read_body(
     request: web.Request, limit_bytes: int, hold: Hold | None = None, packed: str = "identity"
 ) -> bytes:
-    """The body, unpacked if its Content-Encoding is gzip or snappy; the limit holds before and after unpacking.
+    """Read a request body, decompressing gzip or snappy. The limit applies before and after decompression.
 
-    ``packed``: how it is packed where that header is missing.
-
-    Raises BodyTooLarge before more than the limit is in memory, RequestError for a body that cannot be unpacked, and
-    Overloaded when ``hold`` cannot grow.
+    ``packed`` is the encoding to assume if there is no Content-Encoding header. Raises BodyTooLarge before the limit is
+    exceeded in memory, RequestError if the body cannot be decompressed, and Overloaded if ``hold`` cannot grow.
     """
     if request.content_length is not None and request.content_length > limit_bytes:
         raise _too_large()
@@ -63,9 +61,9 @@ async def read_body(
 
 
 def unpack(packed: bytes, limit_bytes: int) -> bytes:
-    """The content of one or more gzip members; stops at the limit, so that a zip bomb takes no more memory.
+    """Decompress one or more gzip members, stopping at the limit so that a zip bomb cannot exhaust memory.
 
-    Raises BodyTooLarge, and RequestError in the words of InfluxDB 1.x.
+    Raises BodyTooLarge, or RequestError with InfluxDB 1.x's error messages.
     """
     parts: list[bytes] = []
     left_bytes = limit_bytes
@@ -93,9 +91,10 @@ def unpack(packed: bytes, limit_bytes: int) -> bytes:
 
 
 def unpack_snappy(packed: bytes, limit_bytes: int) -> bytes:
-    """The content of a snappy block without frames, as agents of Prometheus send it; its size stands at its beginning.
+    """Decompress an unframed snappy block, as sent by Prometheus agents.
 
-    Raises BodyTooLarge before anything is unpacked, and RequestError.
+    The block starts with its uncompressed size, so BodyTooLarge is raised before anything is decompressed. Raises
+    RequestError if the block is invalid.
     """
     size = 0
     for place, byte in enumerate(packed[:_MAX_VARINT_BYTES]):

@@ -14,11 +14,11 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 FORMS = ("application/x-www-form-urlencoded", "multipart/form-data")
-"""Content types of forms."""
+"""The content types of HTML forms."""
 
 
 async def parameters_of(request: web.Request) -> dict[str, str]:
-    """Parameters of URL and form together; the form has precedence, as in Go's ``FormValue``."""
+    """Return the URL and form parameters combined. Form values take precedence, as in Go's ``FormValue``."""
     params: Mapping[str, str] = request.query
     if request.method == "POST" and request.content_type in FORMS:
         params = {**params, **await _posted(request)}
@@ -42,7 +42,7 @@ async def _posted(request: web.Request) -> dict[str, str]:
 
 
 def text_of(content: bytes) -> str:
-    """The text of a body. Raises RequestError."""
+    """Decode a request body as text. Raises RequestError if the encoding is invalid."""
     try:
         return decode_text(content)
     except TextError as error:

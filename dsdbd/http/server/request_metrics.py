@@ -17,9 +17,9 @@ _BOUND_TEXTS = (*(str(float(bound)) for bound in _BOUNDS), "+Inf")
 
 
 class RequestMetrics:
-    """Counts without a lock, because only the event loop uses it.
+    """Request counters and duration histograms, which need no lock because only the event loop updates them.
 
-    The histogram of prometheus_client takes a tenth of the time of a one-point write.
+    prometheus_client's histogram is not used because it would add a tenth to the cost of a single-point write.
     """
 
     def __init__(self) -> None:
@@ -28,7 +28,7 @@ class RequestMetrics:
         self._sums_s: dict[str, float] = defaultdict(float)
 
     def observe(self, route: str, status: int, took_s: float) -> None:
-        """Add a request that was answered."""
+        """Record the status and duration of a completed request."""
         counts = self._durations.get(route)
         if counts is None:
             counts = self._durations[route] = [0] * len(_BOUND_TEXTS)
@@ -37,8 +37,8 @@ class RequestMetrics:
         self._statuses[route, status] += 1
 
     def collect(self) -> Iterator[Metric]:
-        """The metrics now."""
-        # The first request for metrics loads the library, not every start.
+        """Yield the current request metrics."""
+        # Imported on the first scrape to keep startup fast.
         from prometheus_client.core import CounterMetricFamily, HistogramMetricFamily
 
         durations = HistogramMetricFamily(

@@ -1,4 +1,4 @@
-"""Takes the parameters of a request as they were meant. Pure."""
+"""Normalizes and validates request parameters. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ _WORDS = frozenset(
         *("escape_formulas", "read_only"),
     )
 )
-"""Parameters with a word or number of a few that are known; all others may hold any text."""
+"""Parameters whose value is a keyword or a number. All other parameters may contain arbitrary text."""
 
 
 def as_meant(params: Mapping[str, str]) -> dict[str, str]:
-    """The parameters, units, levels and switches among them in small letters and without blanks."""
+    """Return the parameters with keyword values, such as units and levels, lowercased and stripped of spaces."""
     meant = dict(params)  # This keeps the first value of a repeated parameter.
     for name in params:
         word = name.lower()
@@ -31,7 +31,10 @@ def as_meant(params: Mapping[str, str]) -> dict[str, str]:
 
 
 def check_encoding(sent: bytes) -> None:
-    """Raise RequestError if a replacement character in parameters is none of what was sent, in a URL or form."""
+    """Raise RequestError unless the raw request itself contains U+FFFD.
+
+    Call this if a decoded parameter contains that replacement character, which otherwise indicates invalid UTF-8.
+    """
     if b"%EF%BF%BD" not in sent.upper() and "\ufffd".encode() not in sent:
         raise RequestError("a parameter is not UTF-8 text: send its letters beyond ASCII in UTF-8, not in Windows-1252")
 

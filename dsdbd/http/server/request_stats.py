@@ -1,6 +1,7 @@
-"""Counts requests under the names of InfluxDB 1.x, and for a while by sender for ``/debug/requests``.
+"""Counts requests under InfluxDB 1.x's statistic names, and per sender while ``/debug/requests`` is running.
 
-Use it on the event loop. The counters are plain dictionaries, because a metrics library would slow down small writes.
+Must be used on the event loop. The counters are plain dictionaries, because a metrics library would slow down small
+writes.
 """
 
 from __future__ import annotations
@@ -47,12 +48,12 @@ Profile = dict[str, dict[str, int]]
 
 
 def kind_of(path: str) -> str | None:
-    """``write``, ``query``, ``ping`` or ``status``; None for other requests."""
+    """Classify a path as ``write``, ``query``, ``ping`` or ``status``, or return None for any other path."""
     return _KINDS.get(path) or ("write" if path.startswith("/otlp/") else None)
 
 
 class RequestStats:
-    """Requests of clients since the start. ``values`` is shown by SHOW STATS, /metrics and /debug/vars."""
+    """Client request counters since startup. SHOW STATS, /metrics and /debug/vars report ``values``."""
 
     def __init__(self) -> None:
         self.values = dict.fromkeys(_NAMES, 0)
@@ -60,7 +61,7 @@ class RequestStats:
 
     @contextlib.contextmanager
     def active(self, path: str) -> Iterator[None]:
-        """Within the block one more request is being answered."""
+        """Count a request as active for the duration of the block."""
         writes = kind_of(path) == "write"
         self.values["reqActive"] += 1
         self.values["writeReqActive"] += writes
@@ -71,7 +72,7 @@ class RequestStats:
             self.values["writeReqActive"] -= writes
 
     def count(self, path: str, status: int, took_s: float, *, received: int, sent: int) -> None:
-        """Count a request that was answered. ``received`` and ``sent``: bytes of the bodies."""
+        """Count a completed request. ``received`` and ``sent`` are the request and response body sizes in bytes."""
         values, took_ns = self.values, int(took_s * 1e9)
         values["req"] += 1
         values["reqDurationNs"] += took_ns
@@ -103,7 +104,7 @@ class RequestStats:
         return bool(self._profiles)
 
     def count_sender(self, path: str, user: str, address: str) -> None:
-        """Count a request in every profile that is being made; ``user`` is ``-`` for none."""
+        """Count a request in every active profile. ``user`` is ``-`` for an unauthenticated request."""
         kind = {"write": "writes", "query": "queries"}.get(kind_of(path) or "")
         if not self._profiles or kind is None:
             return
@@ -118,7 +119,10 @@ class RequestStats:
 
     @contextlib.contextmanager
     def profile(self) -> Iterator[Profile]:
-        """Requests by sender, counted within the block. Raises Overloaded when too many profiles are being made."""
+        """Count requests per sender for the duration of the block.
+
+        Raises Overloaded if too many profiles are active.
+        """
         if len(self._profiles) >= MAX_REQUEST_PROFILES:
             raise Overloaded("enough other profiles of requests are being made; repeat the request later")
         profile: Profile = {}

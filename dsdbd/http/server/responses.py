@@ -1,4 +1,4 @@
-"""Builds responses as InfluxDB 1.x does: JSON errors, version headers, request ids."""
+"""Builds responses as InfluxDB 1.x does: JSON errors, version headers and request IDs."""
 
 from __future__ import annotations
 
@@ -24,34 +24,34 @@ CSV = "text/csv"
 MSGPACK = "application/x-msgpack"
 ARROW = "application/vnd.apache.arrow.stream"
 _NON_JSON_TYPES = {"application/csv": CSV, CSV: CSV, MSGPACK: MSGPACK, ARROW: ARROW}
-"""The content types of an answer by Accept header; every other header means JSON."""
+"""Maps Accept header values to response content types. Any other value selects JSON."""
 REALM: web.AppKey[Callable[[], str]] = web.AppKey("realm")
-"""Key of an application: gives the realm that a 401 names."""
+"""The application key for a function that returns the authentication realm of 401 responses."""
 REQUEST_ID = web.RequestKey("request_id", str)
 FROM_NODE = web.RequestKey("from_node", bool)
-"""Key of a request whose signature proves that a node of the cluster sends it."""
+"""The request key that is set if a valid signature proves that the request comes from a cluster node."""
 USER_NAME = web.RequestKey("user_name", str)
-"""Key of the user's name that was sent with a request; the user may not exist."""
+"""The request key for the user name that the client sent. The user may not exist."""
 _CORS_METHODS = "DELETE, GET, OPTIONS, PATCH, POST, PUT"
 _CORS_HEADERS = (
     "Accept, Accept-Encoding, Authorization, Content-Length, Content-Type, User-Agent, X-CSRF-Token, "
     "X-HTTP-Method-Override"
 )
-"""Must never include ``browser_requests.PAGE_HEADER``."""
+"""The headers allowed in cross-origin requests, which must never include ``browser_requests.PAGE_HEADER``."""
 ERROR_CODE = "X-DSDB-Error-Code"
 """Header with the stable code of an error."""
 _FORMATTED_PATHS = frozenset(("/query", "/write", "/api/v2/write"))
 _MAX_HEADER_BYTES = 1024
 """By default, nginx replaces a response whose headers exceed 4 KiB in total with status 502."""
 _GREGORIAN = 0x01B21DD213814000
-"""Steps of 100 ns from the start of the Gregorian calendar, where UUIDs count from, to the Unix epoch."""
+"""The number of 100 ns intervals from the UUID epoch (the start of the Gregorian calendar) to the Unix epoch."""
 
 
 def error_response(error: DSDBError, request: web.Request | None = None) -> web.Response:
-    """The response to an error; a 503 says when to try again, a 401 asks for credentials.
+    """Return the response for an error, with Retry-After for a 503 and WWW-Authenticate for a 401.
 
-    The body is JSON, or CSV or MessagePack if the client accepts only that. The error code is in a header and in the
-    body, except for statements that are refused: that body equals InfluxDB's byte for byte.
+    The body is JSON, or CSV or MessagePack if the client accepts only that format. The error code appears in a header
+    and in the body. For a rejected query it is omitted from the body, which matches InfluxDB's byte for byte.
     """
     if request is None:
         return formatted_error(error)
@@ -97,48 +97,48 @@ def formatted_error(
 
 
 def _csv_field(text: str) -> str:
-    """A CSV field, quoted where Go quotes it."""
+    """Format a CSV field with the same quoting rules as Go's CSV writer."""
     if text[:1].isspace() or any(char in text for char in ',"\r\n'):
         return '"' + text.replace('"', '""') + '"'
     return text
 
 
 def error_body(error: DSDBError, *, with_code: bool = True) -> bytes:
-    """The error as a JSON document with a newline at its end."""
+    """Encode an error as a JSON document with a trailing newline."""
     seen = error.seen if isinstance(error, VersionBehind) else 0
     file = error.file if isinstance(error, SecretRefused) else ""
     text = msgspec.json.encode(
         ErrorBody(visible_in_json(error.message), error.code if with_code else "", seen=seen, file=file)
     )
-    # Go escapes these characters, which JSON has in strings only.
+    # Escape these characters as Go does. In JSON they can occur only inside strings.
     return text.replace(b"<", b"\\u003c").replace(b">", b"\\u003e").replace(b"&", b"\\u0026") + b"\n"
 
 
 def no_content(request: web.Request) -> web.Response:
-    """204, with a Content-Type as InfluxDB 1.x sends it."""
+    """Return a 204 response that has a Content-Type header, as in InfluxDB 1.x."""
     return web.Response(status=204, content_type=accepted(request))
 
 
 def accepted(request: web.Request) -> str:
-    """The content type of the answer: JSON, CSV, MSGPACK or ARROW.
+    """Return the content type for the response to a request: JSON, CSV, MSGPACK or ARROW.
 
-    The Accept header counts only if it names a single type, as in InfluxDB 1.x; browsers name many.
+    As in InfluxDB 1.x, the Accept header is honoured only if it lists a single type; browsers list several.
     """
     return content_type_for(request.headers.get("Accept", ""))
 
 
 def content_type_for(accept: str) -> str:
-    """The content type of an answer to a request with this Accept header, whose parameters do not matter."""
+    """Return the response content type for an Accept header, ignoring its media type parameters."""
     return _NON_JSON_TYPES.get(accept.partition(";")[0].strip().lower(), JSON)
 
 
 def json_response(value: object, *, status: int = 200) -> web.Response:
-    """A JSON document with a newline at its end."""
+    """Return a response with ``value`` encoded as JSON, followed by a newline."""
     return web.Response(status=status, body=msgspec.json.encode(value) + b"\n", content_type=JSON)
 
 
 async def add_common_headers(request: web.Request, response: web.StreamResponse) -> None:
-    """Version, request id and CORS headers of every answer, added just before it is sent."""
+    """Add the version, request ID and CORS headers to a response just before it is sent."""
     headers = response.headers
     headers["Request-Id"] = headers["X-Request-Id"] = header_text(request_id(request))
     headers["X-Influxdb-Build"] = "OSS"
@@ -152,7 +152,7 @@ async def add_common_headers(request: web.Request, response: web.StreamResponse)
 
 
 def request_id(request: web.Request) -> str:
-    """The id that the client sent with the request, or a new one."""
+    """Return the request ID that the client sent, or generate one."""
     known = request.get(REQUEST_ID)
     if known is None:
         known = request.headers.get("X-Request-Id") or request.headers.get("Request-Id") or _ids.next()
@@ -161,9 +161,9 @@ def request_id(request: web.Request) -> str:
 
 
 class _RequestIds:
-    """Generates time-based UUIDs (RFC 4122, version 1), different for every request of every process.
+    """Generates time-based UUIDs (RFC 4122, version 1) that are unique across requests and processes.
 
-    ``uuid.uuid1`` takes tens of microseconds, which is a large part of a one-point write.
+    ``uuid.uuid1`` takes tens of microseconds, which is a large part of the cost of a single-point write.
     """
 
     def __init__(self) -> None:
@@ -171,7 +171,7 @@ class _RequestIds:
         self._era = -1
         self._ending = ""
         place = uuid.uuid4().bytes
-        # The multicast bit says that these six bytes are no network address.
+        # The multicast bit marks these six bytes as random rather than a MAC address.
         self._place = f"{(place[0] & 0x3F) | 0x80:02x}{place[1]:02x}-{place[2] | 1:02x}{place[3:8].hex()}"
 
     def next(self) -> str:
@@ -189,12 +189,12 @@ _ids = _RequestIds()
 
 
 def new_request_id() -> str:
-    """An id for a request that has none."""
+    """Generate a unique ID for a request that does not have one."""
     return _ids.next()
 
 
 def header_text(text: str) -> str:
-    """Text that may stand in a header: one line, bounded. Letters beyond ASCII are sent in UTF-8, as InfluxDB does."""
+    """Make a string safe for a header value: one line of bounded length. Non-ASCII is kept, as in InfluxDB."""
     if not text.isprintable():
         text = "".join(char if char.isprintable() else " " for char in text)
     return text.encode()[:_MAX_HEADER_BYTES].decode(errors="ignore")

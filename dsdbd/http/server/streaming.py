@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
 STREAMING = web.RequestKey("streaming", bool)
-"""Key of a request whose response has started, so that an error can no longer change its status."""
+"""The request key that is set once the response has started and an error can no longer change its status."""
 
 
 async def start_stream(request: web.Request, response: web.StreamResponse) -> None:

@@ -1,7 +1,7 @@
-"""Listening sockets: which service answers at which address, and how many connections there may be.
+"""Listening sockets: which services are offered on which address, and how many connections are allowed.
 
-``listener`` accepts on a thread and event loop of its own, and tells Raft from HTTP by the first bytes, so that several
-services can share one port. A busy API therefore neither delays Raft connections nor causes an election.
-``idle_connections`` closes silent connections when files run short, ``connection_limit`` those beyond ``[http]
+``listener`` accepts connections on a dedicated thread and event loop, so a busy API neither delays Raft connections nor
+causes an election. It distinguishes Raft from HTTP by the first bytes, so several services can share a port.
+``idle_connections`` closes idle connections when file descriptors run low, and ``connection_limit`` enforces ``[http]
 max-connection-limit``.
 """

@@ -1,4 +1,4 @@
-"""``[http] max-connection-limit``: closes connections of clients beyond it, and never those of other nodes."""
+"""Enforces ``[http] max-connection-limit`` on client connections. Connections from other nodes are exempt."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     IsNode = Callable[[bytes, asyncio.Transport], bool]
-    """Whether the first bytes of a connection prove that a node has opened it."""
+    """A function that checks whether the first bytes of a connection prove that another node opened it."""
 
 _SIGNED = f"\r\n{SIGNATURE_HEADER.lower()}:".encode()
 
@@ -22,12 +22,12 @@ def limited(
     max_connections: Callable[[], int],
     is_node: IsNode,
 ) -> Callable[[], Any]:
-    """``make_protocol`` with a limit for the connections of clients, which may change; 0 sets none."""
+    """Wrap a protocol factory with a limit on client connections. The limit can change, and 0 disables it."""
     return _ConnectionLimit(make_protocol, connections, max_connections, is_node).new_connection
 
 
 class _ConnectionLimit:
-    """Counts the connections of clients, and those that have sent nothing yet; connections of nodes do not count."""
+    """Counts client connections, including those that have not sent anything yet. Node connections are exempt."""
 
     def __init__(
         self,
@@ -45,23 +45,23 @@ class _ConnectionLimit:
         self._is_set = False
 
     def new_connection(self) -> Any:
-        """The first protocol of a connection."""
+        """Return the initial protocol for a new connection."""
         was_set, self._is_set = self._is_set, self._max_connections() > 0
         if not self._is_set:
             return self._make_protocol()
         if not was_set:
-            # Nobody has looked who opened the connections that exist already: a new limit does not count them.
+            # Existing connections were never classified as client or node, so a newly enabled limit exempts them.
             self._of_nodes = set(self._connections())
         return _NewConnection(self)
 
     def has_room(self) -> bool:
-        """Whether one more client may connect."""
+        """Return True if the limit allows another client connection."""
         connections = set(self._connections())
         self._of_nodes &= connections
         return len(connections) - len(self._of_nodes) + len(self.silent) < self._max_connections()
 
     def admit(self, *, node: bool) -> Any:
-        """The protocol of a connection."""
+        """Create the protocol for an admitted connection, exempting it from the limit if ``node`` is true."""
         protocol = self._make_protocol()
         if node:
             self._of_nodes.add(protocol)
@@ -69,7 +69,7 @@ class _ConnectionLimit:
 
 
 class _NewConnection(asyncio.Protocol):
-    """A connection until its first bytes: beyond the limit it is closed, unless a node signed its first request."""
+    """Waits for a connection's first bytes, then closes it if it exceeds the limit and is not from a node."""
 
     def __init__(self, limit: _ConnectionLimit) -> None:
         self._limit = limit
@@ -83,11 +83,11 @@ class _NewConnection(asyncio.Protocol):
         self._transport = cast("asyncio.Transport", transport)
 
     def connection_lost(self, _: Exception | None) -> None:
-        """Make room."""
+        """Release the connection's slot."""
         self._limit.silent.discard(self)
 
     def data_received(self, data: bytes) -> None:
-        """Give the connection its protocol, or close it."""
+        """Hand the connection over to its real protocol, or close it if it exceeds the limit."""
         assert self._transport is not None, "data come from it"
         self._limit.silent.discard(self)
         is_node = _SIGNED in data.lower() and self._limit.is_node(data, self._transport)

@@ -1,7 +1,7 @@
-"""Closes idle connections when the process runs short of open files.
+"""Closes idle connections when the process runs low on file descriptors.
 
-Each connection takes one of the files that the process may open, and any client can open hundreds. The oldest idle
-connection of the client address that has most of them is closed first.
+Each connection uses a file descriptor, and any client can open hundreds. The client address with the most idle
+connections loses its oldest connection first.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _RESERVED_PART = 4
 
 
 def close_idle(transports: Iterable[Any]) -> None:
-    """Close half of the idle connections of the client address that has most; ``transports`` is sorted by age."""
+    """Close the older half of the idle connections of the address with the most; ``transports`` is oldest first."""
     by_address: dict[str, list[Any]] = {}
     for transport in transports:
         peer = transport.get_extra_info("peername")
@@ -28,13 +28,13 @@ def close_idle(transports: Iterable[Any]) -> None:
 
 
 def max_connection_files() -> int:
-    """The number of open files of this process from which on idle connections are closed."""
+    """Return the number of open file descriptors at which the process starts closing idle connections."""
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return limit - limit // _RESERVED_PART
 
 
 class IdleConnections:
-    """The connections of all listeners that have sent nothing yet, at most ``limit``; for one event loop."""
+    """Tracks up to ``limit`` connections that have not sent anything yet. Must be used on one event loop."""
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
@@ -45,14 +45,14 @@ class IdleConnections:
         return self._count
 
     def add(self, address: str, key: object, close: Callable[[], object]) -> None:
-        """Add a new connection, which ``close`` closes. If there are too many, another one is closed first."""
+        """Track a new connection and its ``close`` callback. At the limit, close an older connection first."""
         if self._count >= self._limit:
             self.make_room()
         self._close.setdefault(address, {})[key] = close
         self._count += 1
 
     def remove(self, address: str, key: object) -> None:
-        """Remove a connection that has sent something or is closed."""
+        """Stop tracking a connection that has sent data or has been closed."""
         connections = self._close.get(address, {})
         if connections.pop(key, None) is not None:
             self._count -= 1
@@ -60,7 +60,7 @@ class IdleConnections:
                 del self._close[address]
 
     def make_room(self) -> bool:
-        """Close the oldest connection of the address that has most; False if there is none."""
+        """Close the oldest connection of the address with the most connections. Return False if there are none."""
         if not self._close:
             return False
         address = max(self._close, key=lambda one: len(self._close[one]))

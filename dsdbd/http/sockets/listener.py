@@ -1,8 +1,8 @@
-"""Accepts connections, and hands each to HTTP or Raft by its first bytes.
+"""Accepts connections, and dispatches each one to HTTP or Raft based on its first bytes.
 
-The first bytes stay in the socket. A connection with the Raft preamble goes to the event loop of the Raft thread, every
-other one to that of the HTTP server, so that ``[meta] bind-address`` and ``[http] bind-address`` may be the same.
-Connections are accepted on a separate thread: a busy HTTP loop does not delay Raft.
+The first bytes are only peeked at. A connection that starts with the Raft preamble is passed to the Raft thread's event
+loop, and any other connection to the HTTP server's loop, so ``[meta] bind-address`` and ``[http] bind-address`` can be
+the same. Connections are accepted on a separate thread, so a busy HTTP loop does not delay Raft.
 """
 
 from __future__ import annotations
@@ -44,21 +44,21 @@ class Endpoint(msgspec.Struct):
     loop: asyncio.AbstractEventLoop
     factory: Callable[[], Any]
     tls: ssl.SSLContext | None = None
-    """Replaced when a certificate is renewed."""
+    """The TLS context, which is replaced when the certificate is reloaded."""
     takes_raft: bool = False
     """Whether the addresses of this endpoint accept Raft connections."""
     node_factory: Callable[[], Any] | None = None
-    """The same for connections that seem to carry writes and probes of other nodes."""
+    """The protocol factory for connections that appear to carry writes or probes from other nodes."""
 
     def factory_for(self, head: bytes) -> Callable[[], Any]:
-        """The factory for a connection with these first bytes."""
+        """Return the protocol factory for a connection that starts with the bytes ``head``."""
         if self.node_factory is not None and len(head) > 1 and any(start.startswith(head) for start in _NODE_STARTS):
             return self.node_factory
         return self.factory
 
 
 class ListenerCounts(msgspec.Struct):
-    """Connections so far, by kind."""
+    """The number of connections that a listener has handled, by type."""
 
     http: int = 0
     raft: int = 0
@@ -66,9 +66,9 @@ class ListenerCounts(msgspec.Struct):
 
 
 class Listener(msgspec.Struct):
-    """Accepts the connections of one socket.
+    """Accepts connections on one listening socket.
 
-    ``by_host``: the endpoints of some of this machine's addresses, instead of ``http``.
+    ``by_host`` maps specific local IP addresses to endpoints that override the default endpoint ``http``.
     """
 
     address: str
@@ -77,24 +77,24 @@ class Listener(msgspec.Struct):
     by_host: Mapping[str, Endpoint]
     idle: IdleConnections
     on_shortage: Callable[[], object]
-    """Called when files run short and no connection of ``idle`` is left to close."""
+    """Called when file descriptors run low and ``idle`` has no connection left to close."""
     security: LinkSecurity
-    """For the connections of other nodes."""
+    """The TLS configuration for connections from other nodes."""
     takes_raft: bool = False
     raft: Endpoint | None = None
-    """Set while Raft runs, and only if ``takes_raft``."""
+    """The Raft endpoint, which is set only while Raft is running and ``takes_raft`` is true."""
     counts: ListenerCounts = msgspec.field(default_factory=ListenerCounts)
     _loop: asyncio.AbstractEventLoop | None = None
     _tasks: set[asyncio.Task[None]] = msgspec.field(default_factory=set)
     _max_files: int = msgspec.field(default_factory=max_connection_files)
 
     async def start(self) -> None:
-        """Start to accept on the running loop."""
+        """Start accepting connections on the running event loop."""
         self._loop = asyncio.get_running_loop()
         self._loop.add_reader(self.sock.fileno(), self._accept)
 
     async def stop(self) -> None:
-        """Close the socket and every connection without an endpoint; call it on the loop of ``start``."""
+        """Close the socket and all connections not yet dispatched. Must run on the same loop as ``start``."""
         if self._loop is not None:
             self._loop.remove_reader(self.sock.fileno())
         self.sock.close()
@@ -121,7 +121,7 @@ class Listener(msgspec.Struct):
             connection.setblocking(False)
             with contextlib.suppress(OSError):
                 connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            # The system assigns the lowest free number, which tells how many files are open.
+            # The kernel assigns the lowest free descriptor, so its value approximates the number of open files.
             is_short = connection.fileno() >= self._max_files
             if is_short and not self.idle.make_room():
                 self.on_shortage()
@@ -132,10 +132,10 @@ class Listener(msgspec.Struct):
             self._tasks.add(task)
             task.add_done_callback(functools.partial(self._on_dispatched, connection))
             if is_short:
-                return  # the closed connection frees its file before the next one is accepted
+                return  # let the closed connection release its descriptor before accepting the next one
 
     def _serve_at_once(self, connection: socket.socket) -> bool:
-        """Hand over a connection whose first bytes are there already, as those of most clients are."""
+        """Dispatch a connection immediately if its first bytes have already arrived, and return True if so."""
         try:
             head = _peek(connection)
             if not head or _may_become_preamble(head):
@@ -170,7 +170,7 @@ class Listener(msgspec.Struct):
                 connection.close()
 
     def _serve(self, connection: socket.socket, head: bytes) -> None:
-        """Hand a connection over to the endpoint that its first bytes ask for; raises OSError."""
+        """Hand a connection over to the endpoint that its first bytes select. Raises OSError."""
         http = self.by_host.get(connection.getsockname()[0], self.http) if self.by_host else self.http
         if head in Purpose.RAFT.value:
             if self.raft is None or not http.takes_raft:
@@ -185,7 +185,7 @@ class Listener(msgspec.Struct):
         self._hand_over(endpoint, connection, head, self.security if head in _ENCRYPTED else None)
 
     async def _first_bytes(self, connection: socket.socket) -> bytes:
-        """Peek at the first bytes until they are the preamble, or cannot become it."""
+        """Peek at a connection until its first bytes either form a complete preamble or cannot be one."""
         while True:
             await _readable(connection)
             head = _peek(connection)
@@ -193,14 +193,15 @@ class Listener(msgspec.Struct):
                 raise ConnectionError("closed before its first byte")
             if not _may_become_preamble(head):
                 return head
-            # A part of the preamble: the socket stays readable, so that only a pause can wait for the rest.
+            # Only part of the preamble has arrived. The socket remains readable, so sleep instead of waiting for an
+            # event.
             await asyncio.sleep(0.01)
 
     @staticmethod
     def _hand_over(endpoint: Endpoint, connection: socket.socket, head: bytes, security: LinkSecurity | None) -> None:
         """Serve the connection on the endpoint's loop, with TLS only if its first bytes start a handshake.
 
-        The services of a TLS endpoint refuse plain requests that are not from nodes.
+        On a TLS endpoint, the services themselves reject plaintext requests that do not come from nodes.
         """
 
         async def adopt() -> None:
@@ -223,7 +224,7 @@ class Listener(msgspec.Struct):
         try:
             asyncio.run_coroutine_threadsafe(adoption, endpoint.loop)
         except RuntimeError as error:
-            # The loop was closed meanwhile: the node stops, or has lost its vote.
+            # The loop has been closed, because the node is shutting down or is no longer a voter.
             adoption.close()
             raise ConnectionError("the service has ended") from error
 
@@ -233,12 +234,12 @@ def _peek(connection: socket.socket) -> bytes:
 
 
 def _may_become_preamble(head: bytes) -> bool:
-    """Whether more bytes can make a preamble of the first ones."""
+    """Return True if ``head`` is an incomplete prefix of a preamble."""
     return len(head) < PREAMBLE_BYTES and any(one.startswith(head) for one in _PREAMBLES)
 
 
 class AcceptThread:
-    """The thread on which listeners accept, with its event loop."""
+    """The dedicated thread and event loop on which the listeners accept connections."""
 
     def __init__(self) -> None:
         self._loop = uvloop.new_event_loop()
@@ -258,7 +259,7 @@ class AcceptThread:
             await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(listener.start(), self._loop))
 
     async def stop(self) -> None:
-        """Close the listening sockets and end the thread; connections with an endpoint stay open."""
+        """Close the listening sockets and stop the thread. Connections that were already dispatched remain open."""
         if not self._thread.is_alive():
             return
         for listener in self._listeners:

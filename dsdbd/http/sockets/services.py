@@ -1,7 +1,8 @@
-"""Decides which services answer at which address of this machine. Pure.
+"""Determines which services are offered on each local address. Performs no I/O.
 
-Services share a socket where their addresses overlap: a wildcard accepts the connections to every address with its
-port. The local address of a connection then decides which services answer it: only those configured for that address.
+Services share a socket if their addresses overlap, because a wildcard address accepts connections to every address on
+its port. A connection's local address then determines which services it can reach: only those configured for that
+address.
 """
 
 from __future__ import annotations
@@ -30,11 +31,11 @@ API = frozenset({Service.PUBLIC, Service.ADMIN})
 
 
 def listening_sockets(wanted: Iterable[ListenAddress]) -> list[ListenAddress]:
-    """The addresses to listen at; a wildcard covers the others with its port."""
+    """Return the addresses to bind, omitting any that a wildcard address on the same port covers."""
     addresses = set(wanted)
     return sorted(address for address in addresses if address == address.wildcard or address.wildcard not in addresses)
 
 
 def services_at(address: ListenAddress, wanted: Mapping[ListenAddress, frozenset[Service]]) -> frozenset[Service]:
-    """The services that answer connections to ``address``."""
+    """Return the services that are available on connections to ``address``."""
     return wanted.get(address, frozenset()) | wanted.get(address.wildcard, frozenset())

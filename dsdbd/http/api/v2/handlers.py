@@ -74,7 +74,7 @@ class V2Routes:
     # --- buckets
 
     async def _list(self, request: web.Request) -> web.StreamResponse:
-        """The buckets that the user may read, by database and policy; with ``name`` or ``id`` one or none."""
+        """List the buckets that the user may read, or only the bucket that matches ``name`` or ``id``."""
         user = await self._user(request)
         asked = request.query
         wanted = asked.get("id") or asked.get("name")
