@@ -277,7 +277,9 @@ class Network:
             return None
         if certificate is None:
             # Only possible for [admin]; configuration validation rejects this case for the other sections.
-            raise ConfigError("https-enabled is true and there is no certificate; set https-certificate to a PEM file")
+            raise ConfigError(
+                "https-enabled is true but no certificate is configured; set https-certificate to a PEM file"
+            )
         context = server_tls(certificate, key)
         with contextlib.suppress(OSError, ValueError):
             self._certificate_ends_s[certificate] = valid_until_s(certificate)

@@ -156,9 +156,10 @@ def refuse_other_site(
     ):
         page = request.headers.get("Origin") or request.headers.get("Referer") or "another site"
         raise Forbidden(
-            f"a browser sent this for a page of {page[:100]}, which may change nothing here. Use the shell dsdb or a "
-            "program; a page of yours may do it with a user's name and password, where [http] auth-enabled is true. "
-            "If this is the node's own page behind a proxy, configure the proxy to send X-Forwarded-For"
+            f"rejected a cross-site browser request from {page[:100]}, which is not allowed to make changes. Use "
+            "the dsdb CLI or another client; if [http] auth-enabled is true, your own page can send a user name "
+            "and password. If this is the node's web UI behind a proxy, configure the proxy to send "
+            "X-Forwarded-For"
         )
 
 

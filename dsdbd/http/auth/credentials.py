@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 _UNREADABLE = "unable to parse authentication credentials"
-LOGIN_HINT = "send user:password as the token, the name and password of a user"
+LOGIN_HINT = "send a user's name and password as the token, in the form user:password"
 """Tells InfluxDB 2.x and 3 clients what to send instead of the API tokens that those servers issue."""
 
 

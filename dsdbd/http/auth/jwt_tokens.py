@@ -78,9 +78,9 @@ def _object(segment: str) -> dict[str, Any]:
     try:
         found: object = msgspec.json.decode(base64url_decode(segment))
     except (ValueError, msgspec.MsgspecError) as error:
-        raise Unauthenticated(f"the token is no base64 of JSON: {error}") from error
+        raise Unauthenticated(f"the token is not base64-encoded JSON: {error}") from error
     if found is None:
         return {}
     if not isinstance(found, dict):
-        raise Unauthenticated("the token is no base64 of JSON objects")
+        raise Unauthenticated("the token does not consist of base64-encoded JSON objects")
     return found

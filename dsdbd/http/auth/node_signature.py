@@ -34,7 +34,7 @@ class NodeSignatures:
         self._node = node
         self.paths: frozenset[str] = frozenset()
         """The node-to-node routes. A request for any other route is treated as a client request, even if signed."""
-        self.bodies = ByteBudget(limits.MAX_INTERNAL_BYTES_HELD, "requests of other nodes")
+        self.bodies = ByteBudget(limits.MAX_INTERNAL_BYTES_HELD, "requests from other nodes")
         self.bodies.fit_into(node.memory, Share.REQUESTS)
         self._unsigned = ByteBudget(limits.MAX_UNSIGNED_BYTES_HELD, "requests that may come from other nodes")
         self._secret_file = own_secret_file(node.config)
@@ -114,7 +114,9 @@ class NodeSignatures:
             budget, most_bytes = self.bodies, limits.MAX_INTERNAL_BODY_BYTES
         elif request.content_length is None or request.content_length > most_bytes:
             # BodyTooLarge would be a permanent error. Overloaded lets the node retry once its address is known.
-            raise Overloaded(f"the head of a request over {most_bytes} bytes must prove that a node sends it")
+            raise Overloaded(
+                f"a request larger than {most_bytes} bytes must have headers that prove it comes from a node"
+            )
         with budget.held() as hold:
             body = await read_body(request, most_bytes, hold)
             if not self._is_signed(request, signing.digest_of(body)):
@@ -144,10 +146,11 @@ class NodeSignatures:
         here = self._node.addresses.tcp
         if not self._node.peers.security.secret and not is_local:
             return SecretRefused(
-                f"{here} has no cluster secret and takes requests of nodes from this machine only, not through a proxy"
+                f"{here} has no cluster secret and accepts node-to-node requests only from its own host, without "
+                "a proxy"
             )
         return SecretRefused(
-            f"{here} refuses the request: it is not signed with this cluster's secret. {INVITATION_ADVICE}.",
+            f"{here} rejected the request: it is not signed with this cluster's secret. {INVITATION_ADVICE}.",
             self._secret_file if is_local else "",
         )
 

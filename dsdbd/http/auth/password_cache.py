@@ -27,7 +27,7 @@ _MAX_WAIT_S = 30.0
 """The maximum wait for a password check. Clients have usually timed out by then."""
 _MAX_PASSWORD_CHARS = 8_192
 """Longer passwords are rejected without hashing, because a queue full of them would exhaust memory."""
-_TOO_MANY = "too many passwords wait for being checked; repeat the request in a moment"
+_TOO_MANY = "too many password checks are pending; retry in a moment"
 _Key = tuple[str, str, bytes]
 
 

@@ -290,7 +290,7 @@ class FastPathConnection(asyncio.Protocol):
         elif self._head is not None:
             self._read_body(self._head, data)
         elif not self._begin(data):
-            assert self._transport is not None, "the data came from it"
+            assert self._transport is not None, "a transport exists while data is received"
             self._aiohttp = self._path.make_aiohttp()
             self._aiohttp.connection_made(self._transport)
             self._aiohttp.data_received(data)
@@ -328,7 +328,7 @@ class FastPathConnection(asyncio.Protocol):
         query = self._path.queries.accept(head.form, head)
         if query is None:
             return False
-        assert self._transport is not None, "the data came from it"
+        assert self._transport is not None, "a transport exists while data is received"
         self._take_over()
         self.busy, self._pipelined = True, data[size:]
         address = "" if self._address == NO_ADDRESS else self._address
@@ -412,7 +412,7 @@ class FastPathConnection(asyncio.Protocol):
     def _answer(self, error: BaseException | None) -> None:
         """Send the response to the current write, and start the next request."""
         head = self._head
-        assert head is not None, "a write has begun"
+        assert head is not None, "a write is in progress"
         if isinstance(error, DSDBError):
             error = self._path.handler.explain(error)
         elif error is not None:

@@ -29,7 +29,7 @@ class MetadataHandlers:
         """Propose an encoded command to the Raft group."""
         self._require_vote()
         if len(body) > MAX_COMMAND_BYTES:
-            raise RequestError(f"the command is {len(body)} bytes, more than {MAX_COMMAND_BYTES}")
+            raise RequestError(f"the command has {len(body)} bytes, which exceeds the limit of {MAX_COMMAND_BYTES}")
         answer = await self._node.metadata.propose_encoded(body, timeout_s=_COMMIT_TIMEOUT_S)
         return web.Response(body=answer)
 
@@ -46,7 +46,7 @@ class MetadataHandlers:
         """
         self._require_vote()
         if not self._node.is_member:
-            raise Unavailable(f"{self._node.addresses.tcp} is no member yet")
+            raise Unavailable(f"{self._node.addresses.tcp} is not a cluster member yet")
         text = request.query.get("index", "")
         if not text.isdigit():
             raise RequestError("index must be a number")

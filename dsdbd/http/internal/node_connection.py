@@ -138,7 +138,7 @@ class NodeConnection(asyncio.Protocol):
 
     def _begin(self, data: bytes) -> None:
         """Start a request, or hand the connection over to the regular HTTP server."""
-        assert self._transport is not None, "data come from it"
+        assert self._transport is not None, "a transport exists while data is received"
         head = signing.read_head(data)
         found = None if head is None else self._shared.route_of(head)
         if (
@@ -172,7 +172,7 @@ class NodeConnection(asyncio.Protocol):
 
     async def _serve(self) -> None:
         """Process the current request, send its response, and start the next request."""
-        assert self._route is not None, "a request has begun"
+        assert self._route is not None, "a request is in progress"
         status, answer = 500, b""
         if self._route.is_read:
             self._timer = asyncio.get_running_loop().call_later(KEEPALIVE_S, self._keep_alive)
@@ -209,7 +209,7 @@ class NodeConnection(asyncio.Protocol):
             body = self._body.take()
             if signing.digest_of(body) != self._digest:
                 raise self._shared.signatures.refusal(is_local=self._is_loopback)
-            assert self._answer is not None, "a request that is not refused has an answer"
+            assert self._answer is not None, "an accepted request has a handler"
             content = await self._answer(body)
         except DSDBError as error:
             return error.http_status, error_body(error)

@@ -192,7 +192,7 @@ class NodeApi:
         if cluster_id != node.cluster_id:
             raise ForeignCluster(
                 f"{node.addresses.tcp} belongs to cluster {node.cluster_id or '(none yet)'}, the calling node to "
-                f"{cluster_id or '(none yet)'}; nodes of different clusters do not talk"
+                f"{cluster_id or '(none yet)'}; nodes of different clusters cannot communicate"
             )
         reason = removed_reason(node.metadata.state, sender)
         if reason:

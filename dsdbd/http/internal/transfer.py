@@ -46,9 +46,7 @@ class TransferHandlers:
         try:
             listing = await self._files.list_files(wanted.shard_id)
         except OSError as error:
-            raise ShardUnavailable(
-                f"shard {wanted.shard_id} cannot be written out or read: {error.strerror}"
-            ) from error
+            raise ShardUnavailable(f"shard {wanted.shard_id} cannot be flushed or read: {error.strerror}") from error
         return web.Response(body=encode(listing))
 
     async def read_file(self, request: web.Request, _: bytes) -> web.StreamResponse:
@@ -73,7 +71,7 @@ class TransferHandlers:
         try:
             sizes = await self._files.sizes(frozenset(decode_request(body, SizesRequest).shard_ids))
         except OSError as error:
-            raise ShardUnavailable(f"the sizes of shards cannot be read: {error.strerror}") from error
+            raise ShardUnavailable(f"cannot read the shard sizes: {error.strerror}") from error
         rate = self._config.transfer.max_throughput_bytes
         return web.Response(body=encode(SizesAnswer(sizes, rate, self._handoff.counters["bytes"])))
 

@@ -24,8 +24,8 @@ def reason_of(message: str) -> str:
     """Return the reason from an aiohttp parser error, keeping a quoted header's name but removing its value."""
     if _HTTP_2 in message:
         return (
-            "it speaks HTTP/2 or gRPC, as queries of InfluxDB 3 and senders of OpenTelemetry do; use HTTP/1.1: "
-            "InfluxQL at /query, and for OpenTelemetry http/protobuf to /v1/metrics"
+            "HTTP/2 and gRPC, which InfluxDB 3 query clients and OpenTelemetry exporters use, are not supported; "
+            "use HTTP/1.1: InfluxQL at /query, and for OpenTelemetry http/protobuf to /v1/metrics"
         )
     return " ".join(_QUOTED.sub(lambda quoted: quoted[1] or "", message, count=1).split())
 

@@ -50,7 +50,7 @@ async def read_body(
         return body
     unpacker = _UNPACKERS.get(encoding)
     if unpacker is None:
-        raise RequestError(f'Content-Encoding "{encoding}" is not supported; send the body plain or with gzip')
+        raise RequestError(f'Content-Encoding "{encoding}" is not supported; send the body uncompressed or with gzip')
     if len(body) <= _INLINE_BYTES:
         unpacked = unpacker(body, limit_bytes)
     else:
@@ -102,13 +102,15 @@ def unpack_snappy(packed: bytes, limit_bytes: int) -> bytes:
         if byte < 0x80:
             break
     else:
-        raise RequestError("the request body is not packed with snappy, as its Content-Encoding says")
+        raise RequestError("the request body is not valid snappy data, although its Content-Encoding is snappy")
     if size > limit_bytes:
         raise _too_large()
     try:
         unpacked: bytes = pa.decompress(packed, decompressed_size=size, codec="snappy", asbytes=True)
     except (OSError, ValueError) as error:
-        raise RequestError("the request body is not packed with snappy, as its Content-Encoding says") from error
+        raise RequestError(
+            "the request body is not valid snappy data, although its Content-Encoding is snappy"
+        ) from error
     return unpacked
 
 

@@ -42,14 +42,16 @@ class RequestMetrics:
         from prometheus_client.core import CounterMetricFamily, HistogramMetricFamily
 
         durations = HistogramMetricFamily(
-            "dsdb_http_request_seconds", "Durations of HTTP requests, of clients and of other nodes.", labels=["route"]
+            "dsdb_http_request_seconds",
+            "Duration of HTTP requests from clients and from other nodes.",
+            labels=["route"],
         )
         for route, counts in self._durations.items():
             buckets = list(zip(_BOUND_TEXTS, itertools.accumulate(counts), strict=True))
             durations.add_metric([route], buckets, self._sums_s[route])
         yield durations
         requests = CounterMetricFamily(
-            "dsdb_http_requests_total", "HTTP requests by route and status of the answer.", labels=["route", "code"]
+            "dsdb_http_requests_total", "HTTP requests by route and response status.", labels=["route", "code"]
         )
         for (route, status), count in self._statuses.items():
             requests.add_metric([route, str(status)], count)

@@ -36,7 +36,7 @@ def check_encoding(sent: bytes) -> None:
     Call this if a decoded parameter contains that replacement character, which otherwise indicates invalid UTF-8.
     """
     if b"%EF%BF%BD" not in sent.upper() and "\ufffd".encode() not in sent:
-        raise RequestError("a parameter is not UTF-8 text: send its letters beyond ASCII in UTF-8, not in Windows-1252")
+        raise RequestError("a parameter is not valid UTF-8: encode non-ASCII characters in UTF-8, not in Windows-1252")
 
 
 def escapes_formulas(params: Mapping[str, str]) -> bool:
@@ -49,4 +49,4 @@ def epoch_problem(params: Mapping[str, str]) -> str:
     unit = params.get("epoch")
     if not unit or unit in PRECISION_NS:
         return ""
-    return f'invalid epoch "{unit}" (use n, ns, u, us, ms, s, m or h; without it times are RFC 3339)'
+    return f'invalid epoch "{unit}" (use n, ns, u, us, ms, s, m or h; omit it for RFC 3339 timestamps)'

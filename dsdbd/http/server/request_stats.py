@@ -124,7 +124,7 @@ class RequestStats:
         Raises Overloaded if too many profiles are active.
         """
         if len(self._profiles) >= MAX_REQUEST_PROFILES:
-            raise Overloaded("enough other profiles of requests are being made; repeat the request later")
+            raise Overloaded("too many request profiles are already running; retry later")
         profile: Profile = {}
         self._profiles.append(profile)
         try:

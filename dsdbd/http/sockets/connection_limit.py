@@ -88,7 +88,7 @@ class _NewConnection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         """Hand the connection over to its real protocol, or close it if it exceeds the limit."""
-        assert self._transport is not None, "data come from it"
+        assert self._transport is not None, "a transport exists while data is received"
         self._limit.silent.discard(self)
         is_node = _SIGNED in data.lower() and self._limit.is_node(data, self._transport)
         if not self._has_room and not is_node:

@@ -174,7 +174,7 @@ class Listener(msgspec.Struct):
         http = self.by_host.get(connection.getsockname()[0], self.http) if self.by_host else self.http
         if head in Purpose.RAFT.value:
             if self.raft is None or not http.takes_raft:
-                raise ConnectionError("Raft does not run yet")
+                raise ConnectionError("Raft is not running yet")
             self.counts.raft += 1
             endpoint = self.raft
         else:
@@ -226,7 +226,7 @@ class Listener(msgspec.Struct):
         except RuntimeError as error:
             # The loop has been closed, because the node is shutting down or is no longer a voter.
             adoption.close()
-            raise ConnectionError("the service has ended") from error
+            raise ConnectionError("the service has stopped") from error
 
 
 def _peek(connection: socket.socket) -> bytes:
