@@ -1,10 +1,10 @@
-"""Inputs: what agents send in other protocols than line protocol over HTTP, turned into points.
+"""Converts the data that agents send in protocols other than HTTP line protocol into points.
 
-A **decoder** is a pure function (``message.Decoder``): messages in, ``Parsed`` out. It never raises for a bad line,
-packet or message, but counts it there. ``rows`` and ``samples`` collect what it found. Each protocol has a package of
-its own with its decoder.
+A **decoder** (``message.Decoder``) is a pure function that takes messages and returns a ``Parsed``. It never raises an
+exception for a bad line, packet or message, but counts it in the result. ``rows`` and ``samples`` collect the decoded
+points. Each protocol has its own package, which contains its decoder.
 
-``intake`` stores the points of every protocol, line protocol among them. ``listeners`` has all that ports of their own
-need: sockets, and batches, which hold what arrives until it is decoded and written, slow senders down that can be
-slowed down, and count. What comes over the HTTP port is decoded by the same functions, called by ``http/api``.
+``intake`` stores the points of every protocol, including line protocol. ``listeners`` implements the dedicated ports:
+the sockets, and the batchers that buffer incoming data until it is decoded and written, apply backpressure if the
+protocol allows it, and keep statistics. ``http/api`` calls the same decoders for data that arrives on the HTTP port.
 """

@@ -24,17 +24,21 @@ if TYPE_CHECKING:
     from dsdbd.model.line_protocol.parsed import Parsed
 
 INLINE_BYTES = 4 << 10
-"""Bodies up to this size are decoded on the event loop: in less than a millisecond, without a change of threads."""
+"""Bodies up to this size are decoded on the event loop, which takes under a millisecond and avoids a thread hop."""
 INLINE_COMPILED_BYTES = 64 << 10 if IS_COMPILED else INLINE_BYTES
-"""The same for those that a compiled reader decodes. Bodies that arrive together then share a sync."""
+"""The inline size limit for compiled parsers. Bodies that arrive together can then share a WAL sync."""
 _MEMO_FRACTION = 0.03
-"""The part of the memory for caches that holds series: those of the parser and of listeners, and their hashes."""
+"""The fraction of the cache memory budget for the parser's and listeners' series caches and series hashes."""
 _THREADS = max(2, cpu_count())
-"""Threads that decode; more of them than cores would only compete for the interpreter."""
+"""The number of decoder threads. More threads than cores would only contend for the GIL."""
 
 
 class Destination(NamedTuple):
-    """Where points go. ``policy``: empty for the database's default; ``consistency``: None for that of the policy."""
+    """The database, retention policy and consistency level of a write.
+
+    An empty ``policy`` means the database's default retention policy. If ``consistency`` is None, the retention
+    policy's consistency level applies.
+    """
 
     database: str
     policy: str
@@ -42,7 +46,7 @@ class Destination(NamedTuple):
 
 
 class Intake:
-    """Takes the points of every protocol; use it on the event loop. ``decode``, then ``store``."""
+    """The common write path for all protocols. Call ``decode`` and then ``store``, on the event loop."""
 
     def __init__(self, node: LocalNode, writer: PointsWriter) -> None:
         self._node = node
@@ -53,11 +57,11 @@ class Intake:
         self._threads = ThreadPoolExecutor(_THREADS, thread_name_prefix="dsdb-parse")
 
     def has_database(self, name: str) -> bool:
-        """Whether there is such a database."""
+        """Return True if the database exists."""
         return name in self._node.metadata.state.databases
 
     async def ensure_database(self, name: str) -> None:
-        """Make the database of a listener if it is missing. Raises DSDBError."""
+        """Create a listener's database if it does not exist. Raises DSDBError."""
         if not self.has_database(name):
             meta = self._node.config.meta
             await self._node.metadata.propose(
@@ -65,7 +69,7 @@ class Intake:
             )
 
     async def decode(self, read: Callable[[], Parsed], size_bytes: int, inline_bytes: int = INLINE_BYTES) -> Parsed:
-        """Call ``read``, in a thread if it has more than ``inline_bytes`` to read. Raises DSDBError."""
+        """Call ``read`` to decode a body, in a thread if the body exceeds ``inline_bytes``. Raises DSDBError."""
 
         def work() -> Parsed:
             parsed = read()

@@ -1,4 +1,4 @@
-"""Refuses JSON with more entries than points could fit into it: millions of them hold the interpreter for seconds."""
+"""Rejects JSON with implausibly many entries for its size, because decoding it could hold the GIL for seconds."""
 
 from __future__ import annotations
 
@@ -8,6 +8,6 @@ _FREE_ENTRIES = 1_000
 
 
 def check_entries(entries: int, least_bytes: int, body: bytes) -> None:
-    """Raise RequestError where a body has many entries of less than ``least_bytes`` on average."""
+    """Raise RequestError if a body has many entries that average fewer than ``least_bytes`` bytes each."""
     if entries > _FREE_ENTRIES + len(body) // least_bytes:
         raise RequestError("the body has more entries than data points would fit into it")

@@ -1,4 +1,4 @@
-"""What a listener gives to a decoder."""
+"""The messages that a listener passes to a decoder."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from dsdbd.model.line_protocol.parsed import Parsed
 
 
 class Message(NamedTuple):
-    """A datagram, or some whole lines of a connection.
+    """A datagram, or one or more complete lines from a connection.
 
-    ``received_ns``: when it arrived, the time of points without one.
+    ``received_ns`` is the arrival time, which is the default timestamp for the message's points.
     """
 
     data: bytes
@@ -19,4 +19,4 @@ class Message(NamedTuple):
 
 
 Decoder = Callable[[Sequence[Message]], Parsed]
-"""Makes points of messages in the order of their arrival; pure, and any thread may call it."""
+"""A pure, thread-safe function that converts messages, in order of arrival, to points."""

@@ -1,4 +1,4 @@
-"""Collects the rows and the refused parts of messages, for protocols whose points have several fields."""
+"""Collects rows and rejected input, for protocols whose points can have several fields."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class RowCollector:
-    """Makes a ``Parsed`` row by row."""
+    """Builds a ``Parsed`` result one row at a time."""
 
     def __init__(self) -> None:
         self._measurements: dict[str, MeasurementRows] = {}
@@ -27,10 +27,10 @@ class RowCollector:
         self._tag_sets: set[tuple[str, ...]] = set()
         self._tag_keys = 0
         self.refused = Refused()
-        """Lines and other parts of the messages that hold no point."""
+        """The lines and other parts of messages that were rejected."""
 
     def add(self, series: Series, time_ns: int, fields: Iterable[tuple[str, Value]]) -> None:
-        """Add a point; one that a write of line protocol would refuse is refused for the same reason."""
+        """Add a point, applying the same validation and error messages as a line protocol write."""
         key = series.key()
         cells = list(fields)
         reason = refusal(series, key)
@@ -57,7 +57,7 @@ class RowCollector:
         self.refused.add(1, key, reason)
 
     def parsed(self, more: Sequence[Points] = ()) -> Parsed:
-        """All rows, and the points in ``more``."""
+        """Return the collected rows and errors, together with the additional points in ``more``."""
         points = [part for found in self._measurements.values() for part in found.points()]
         points += more
         return Parsed(tuple(points), tuple(self.refused.first), (), sum(map(len, points)), self.refused.count, 0)

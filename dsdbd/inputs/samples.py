@@ -1,4 +1,4 @@
-"""Collects samples with one number each and the refused parts of messages, for protocols without fields."""
+"""Collects samples and rejected input, for protocols whose points have a single numeric value."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ if TYPE_CHECKING:
 
 
 _TARGET_BYTES = 200
-"""The Python objects of a target."""
+"""The Python object overhead of a ``Target``."""
 
 
 class BadSample(Exception):
-    """A part of a message holds no sample that can be stored; the only argument is the reason."""
+    """Part of a message does not contain a valid sample. The only argument is the reason."""
 
 
 def target_of(measurement: str, tags: Mapping[str, str]) -> Target:
-    """Where the samples of a name go. Raises BadSample where no point can have it."""
+    """Return the target series for a measurement and its tags. Raises BadSample if the series is invalid."""
     series = series_of(measurement, tags)
     key = series.key()
     reason = refusal(series, key)
@@ -38,7 +38,7 @@ def target_bytes(target: Target) -> int:
 
 
 class SampleCollector:
-    """Makes a ``Parsed`` sample by sample."""
+    """Builds a ``Parsed`` result one sample at a time."""
 
     def __init__(self) -> None:
         self._places: dict[Target, int] = {}
@@ -46,20 +46,20 @@ class SampleCollector:
         self._times: list[int] = []
         self._values: list[float] = []
         self.refused = Refused()
-        """Lines and other parts of the messages that hold no sample."""
+        """The lines and other parts of messages that were rejected."""
 
     def place(self, target: Target) -> int:
-        """The number of a target, for ``add``."""
+        """Register a target if it is new, and return the index to pass to ``add``."""
         return self._places.setdefault(target, len(self._places))
 
     def add(self, place: int, time_ns: int, value: float) -> None:
-        """Add a sample; ``place``: of its target."""
+        """Add a sample to the target whose index is ``place``."""
         self._index.append(place)
         self._times.append(time_ns)
         self._values.append(value)
 
     def parsed(self) -> Parsed:
-        """All samples as points."""
+        """Return the collected samples and errors as a ``Parsed`` result."""
         index, times = np.array(self._index, np.int32), np.array(self._times, np.int64)
         points = Samples.of(list(self._places), index, times, np.array(self._values, np.float64))
         return Parsed(points, tuple(self.refused.first), (), len(times), self.refused.count, 0)

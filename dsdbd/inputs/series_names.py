@@ -1,4 +1,4 @@
-"""The series of names and tags that come from another protocol than line protocol."""
+"""Builds and validates series from the names and tags of protocols other than line protocol."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ if TYPE_CHECKING:
 
 
 def series_of(measurement: str, tags: Mapping[str, str]) -> Series:
-    """The series, its texts changed where line protocol, which exports and subscriptions use, cannot express them.
+    """Return a series whose names are sanitized for line protocol, which exports and subscriptions use.
 
-    Line ends become blanks, and backslashes at the end of a text are left out: one would escape what follows. Tags
-    without name or value are left out, too.
+    Line breaks become spaces, and trailing backslashes are removed because they would escape the next character. Tags
+    with an empty key or value are omitted.
     """
     pairs = {_expressible(name): _expressible(value) for name, value in tags.items()}
     kept = sorted((name, value) for name, value in pairs.items() if name and value)
@@ -28,7 +28,7 @@ def _expressible(text: str) -> str:
 
 
 def refusal(series: Series, key: bytes) -> str | None:
-    """Why no point can have this series, None if one can; ``key``: of the series."""
+    """Return the reason why a series is invalid, or None if it is valid. ``key`` is its series key."""
     if not series.measurement:
         return "missing measurement"
     if len(key) > MAX_KEY_BYTES:

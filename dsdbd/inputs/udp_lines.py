@@ -1,4 +1,4 @@
-"""Line protocol in datagrams."""
+"""Decodes line protocol that arrives in UDP datagrams."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ if TYPE_CHECKING:
 
 
 def line_decoder(precision: str) -> Decoder:
-    """The decoder of lines with times in this unit."""
+    """Return a line protocol decoder for timestamps of the given precision."""
     unit_ns = PRECISION_NS[precision]
 
     def decode(messages: Sequence[Message]) -> Parsed:
-        """Read all datagrams at once. If that fails, read each half of them, down to a single datagram."""
+        """Parse all datagrams in one pass. If that fails, bisect them to isolate the invalid datagrams."""
         try:
             return parse_bodies(messages, unit_ns=unit_ns, rows=[])
         except RequestError as error:

@@ -1,4 +1,5 @@
-"""collectd's binary network protocol: datagrams of values, whose names are in its table of types (``types.db``).
+"""collectd's binary network protocol: datagrams of values whose names are defined in ``types.db``.
 
-``packet_security`` opens signed and encrypted packets, ``packet`` reads their parts, ``decoder`` makes points of them.
+``packet_security`` verifies and decrypts packets, ``packet`` parses their parts, and ``decoder`` converts them to
+points.
 """

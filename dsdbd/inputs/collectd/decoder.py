@@ -1,4 +1,4 @@
-"""Makes points of packets, under the names that InfluxDB 1.x gives them."""
+"""Converts collectd packets to points, with the same naming scheme as InfluxDB 1.x."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ if TYPE_CHECKING:
 
 
 class CollectdDecoder:
-    """Decodes packets. A packet that cannot be read, or has less security than ``least``, gives no points.
+    """Decodes collectd packets. A packet that is malformed or below the security level ``least`` is rejected.
 
-    ``types``: the names of the values of each type; ``joined``: values that were read together become one point with a
-    field each (``parse-multivalue-plugin``).
+    ``types`` maps each collectd type to the names of its values. If ``joined`` is true, the values of one value list
+    become a single point with one field per value (``parse-multivalue-plugin``).
     """
 
     def __init__(
@@ -37,7 +37,7 @@ class CollectdDecoder:
         self._collector = _JoinedValues if joined else _SplitValues
 
     def __call__(self, messages: Sequence[Message]) -> Parsed:
-        """The points of some datagrams; refused parts have the number of their datagram."""
+        """Decode datagrams into points. Each error records the 1-based index of its datagram."""
         points = self._collector()
         refused = points.collected.refused
         for number, (packet, received_ns) in enumerate(messages, 1):
@@ -67,14 +67,14 @@ class CollectdDecoder:
 
 
 class _SplitValues:
-    """A point for each value: ``PLUGIN_NAME,host=… value=…``."""
+    """Collects one point per value: ``PLUGIN_NAME,host=… value=…``."""
 
     def __init__(self) -> None:
         self.collected = SampleCollector()
         self._places: dict[tuple[str, ...], list[int]] = {}
 
     def add(self, found: ValueList, names: tuple[str, ...], time_ns: int) -> None:
-        """Add values; raises BadSample where no point can have their names."""
+        """Add one sample per value, skipping NaN. Raises BadSample if the names do not form a valid series."""
         series = found[:5]
         places = self._places.get(series)
         if places is None:
@@ -85,13 +85,13 @@ class _SplitValues:
 
 
 class _JoinedValues:
-    """One point for the values of a list: ``PLUGIN,host=… NAME=…,NAME=…``."""
+    """Collects one point per value list: ``PLUGIN,host=… NAME=…,NAME=…``."""
 
     def __init__(self) -> None:
         self.collected = RowCollector()
 
     def add(self, found: ValueList, names: tuple[str, ...], time_ns: int) -> None:
-        """Add values."""
+        """Add a value list as one point, skipping NaN values."""
         fields = [(name, value) for name, value in zip(names, found.values, strict=True) if not math.isnan(value)]
         if fields:
             self.collected.add(series_of(found.plugin, _tags(found.host, *found[2:5])), time_ns, fields)
@@ -102,7 +102,7 @@ def _tags(host: str, instance: str, type_: str, type_instance: str) -> dict[str,
 
 
 def _targets(values: tuple[tuple[str, str, str, str, str], tuple[str, ...]]) -> list[Target]:
-    """Where each of some values goes. Raises BadSample."""
+    """Return the target series for each value of a value list. Raises BadSample."""
     (host, plugin, *rest), names = values
     return [target_of(f"{plugin}_{name}", _tags(host, *rest)) for name in names]
 

@@ -1,4 +1,7 @@
-"""Reads the parts of a packet: each has a type and a length, and a text or time counts until the next of its type."""
+"""Parses a collectd packet, which is a sequence of parts that each have a type and a length.
+
+A string or time part applies to all following values, until the next part of the same type.
+"""
 
 from __future__ import annotations
 
@@ -8,23 +11,23 @@ from typing import Final, NamedTuple
 HOST, TIME, PLUGIN, PLUGIN_INSTANCE, TYPE, TYPE_INSTANCE, VALUES, PRECISE_TIME = 0, 1, 2, 3, 4, 5, 6, 8
 SIGNATURE, ENCRYPTED = 0x0200, 0x0210
 HEAD = struct.Struct(">HH")
-"""Type and length of a part; the length counts these four bytes, too."""
+"""The header of a part: its type and its length, which includes these four bytes."""
 
 _TEXTS = frozenset((HOST, PLUGIN, PLUGIN_INSTANCE, TYPE, TYPE_INSTANCE))
 _MAX_TEXT_BYTES: Final = 255
-"""collectd has names of up to 127 bytes. Every value in a packet repeats them, so they must not be long."""
+"""collectd limits names to 127 bytes. Names are repeated for every value in a packet, so they must be short."""
 _BYTES_PER_VALUE = 35
 _UNSIGNED = struct.Struct(">Q")
 _VALUE_KINDS = {0: _UNSIGNED, 1: struct.Struct("<d"), 2: struct.Struct(">q"), 3: _UNSIGNED}
-"""Counter, gauge, derive, absolute."""
+"""The binary format of each value type: counter, gauge, derive and absolute."""
 
 
 class BadPacket(Exception):
-    """A packet cannot be read; the only argument is the reason."""
+    """A collectd packet is malformed or fails its security check. The only argument is the reason."""
 
 
 class ValueList(NamedTuple):
-    """The values that a plugin read at one time; ``time_ns``: 0 where the packet has no time."""
+    """The values that a collectd plugin read at one time. ``time_ns`` is 0 if the packet has no timestamp."""
 
     host: str
     plugin: str
@@ -36,12 +39,12 @@ class ValueList(NamedTuple):
 
 
 def estimate_values(packet: bytes) -> int:
-    """About how many values a packet has, without reading it."""
+    """Estimate the number of values in a packet from its size, without parsing it."""
     return len(packet) // _BYTES_PER_VALUE + 1
 
 
 def part_end(packet: bytes, start: int) -> tuple[int, int]:
-    """The type of the part that begins at ``start``, and its end. Raises BadPacket."""
+    """Return the type and the end offset of the part that starts at ``start``. Raises BadPacket."""
     if start + HEAD.size > len(packet):
         raise BadPacket("it ends inside the head of a part")
     kind, length = HEAD.unpack_from(packet, start)
@@ -51,7 +54,7 @@ def part_end(packet: bytes, start: int) -> tuple[int, int]:
 
 
 def read_packet(packet: bytes) -> list[ValueList]:
-    """All values of an opened packet; unknown parts and notifications are skipped. Raises BadPacket."""
+    """Return the value lists in a decrypted packet, skipping unknown parts and notifications. Raises BadPacket."""
     texts = dict.fromkeys(_TEXTS, "")
     time_ns = 0
     found = []
@@ -89,7 +92,7 @@ def _time(body: bytes, *, precise: bool) -> int:
 
 
 def _values(body: bytes) -> tuple[float, ...]:
-    """Number of the values (16 bits), the kind of each (8 bits), and the values (64 bits each)."""
+    """Parse a values part: a 16-bit count, an 8-bit type for each value, and then the 64-bit values."""
     count = int.from_bytes(body[:2], "big")
     first = 2 + count
     if len(body) != first + 8 * count:

@@ -1,4 +1,4 @@
-"""Opens signed and encrypted packets with the passwords of their senders."""
+"""Verifies signed collectd packets and decrypts encrypted ones, using the senders' passwords."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _SUM_BYTES = 20
 
 
 class SecurityLevel(IntEnum):
-    """What a packet has at least, as ``security-level`` says it."""
+    """The minimum protection that a packet must have, as configured by ``security-level``."""
 
     NONE = 0
     SIGN = 1
@@ -31,10 +31,10 @@ class SecurityLevel(IntEnum):
 
 
 class AuthFile:
-    """The senders' passwords: lines ``user: password`` of a file that is read again when it has changed."""
+    """collectd's password file, which has one ``user: password`` line per sender and is reloaded when it changes."""
 
     def __init__(self, path: Path | None, least: SecurityLevel) -> None:
-        """Raises ConfigError where packets need a password and the file has none."""
+        """Load the file. Raises ConfigError if the security level requires passwords and none can be read."""
         self._path = path
         self._changed_ns = 0
         self._passwords: dict[bytes, bytes] = {}
@@ -45,7 +45,7 @@ class AuthFile:
             )
 
     def passwords(self) -> Mapping[bytes, bytes]:
-        """The password of each user; those of before while the file cannot be read."""
+        """Return the password of each user. If the file cannot be read, return the passwords loaded previously."""
         if self._path is not None:
             try:
                 changed_ns = self._path.stat().st_mtime_ns
@@ -58,13 +58,13 @@ class AuthFile:
 
 
 def parse_passwords(table: bytes) -> dict[bytes, bytes]:
-    """The password of each user; lines that begin with ``#`` and lines without a colon are comments."""
+    """Parse an auth file into passwords by user, ignoring lines that start with ``#`` or have no colon."""
     pairs = (line.partition(b":") for line in table.splitlines() if b":" in line and not line.lstrip().startswith(b"#"))
     return {user.strip(): password.strip() for user, _, password in pairs}
 
 
 def open_packet(packet: bytes, auth: AuthFile, least: SecurityLevel) -> bytes:
-    """The parts of a packet, checked and decrypted. Raises BadPacket, also where it has less than ``least``."""
+    """Verify or decrypt a packet, and return its parts. Raises BadPacket if it is invalid or below ``least``."""
     kind, end = part_end(packet, 0)
     if kind == ENCRYPTED:
         if end != len(packet):
@@ -74,7 +74,7 @@ def open_packet(packet: bytes, auth: AuthFile, least: SecurityLevel) -> bytes:
         raise BadPacket("it is not encrypted, and security-level is encrypt")
     if kind == SIGNATURE:
         passwords = auth.passwords()
-        # collectd without passwords takes a signed packet like any other, too.
+        # Like collectd, accept a signed packet without verifying it if no passwords are configured.
         if passwords or least is SecurityLevel.SIGN:
             _check_signature(packet, end, passwords)
         return packet[end:]
@@ -114,7 +114,7 @@ def _decrypted(packet: bytes, passwords: Mapping[bytes, bytes]) -> bytes:
 
 
 def _xor_stream(data: bytes, key: bytes, vector: bytes) -> bytes:
-    """AES in output feedback mode, as CBC over zeros: the library is about to drop the mode itself."""
+    """Apply AES in OFB mode, implemented as CBC over zeros because the library is about to remove OFB."""
     from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
     zeros = bytes(-(-len(data) // _VECTOR_BYTES) * _VECTOR_BYTES)

@@ -1,4 +1,4 @@
-"""collectd's table of types (``types.db``), which names the values that a packet only numbers."""
+"""Parses collectd's ``types.db``, which provides names for the values that packets identify only by position."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ _ADVICE = "copy types.db from a machine with collectd, and name it in typesdb of
 
 
 def read_types(path: Path | None) -> Mapping[str, tuple[str, ...]]:
-    """The names of the values of each type, from a file or from all tables in a folder; later files win.
+    """Return the value names of each type, from a file or from all files in a directory. Later files win.
 
-    Raises ConfigError. In a folder, files that are no such table are left out, as in InfluxDB: it may be a folder of
-    collectd, which has others, too.
+    As in InfluxDB, files in a directory that are not in ``types.db`` format are skipped, because collectd's own
+    directory also contains other files. Raises ConfigError.
     """
     if path is None:
         raise ConfigError(f"typesdb of [[collectd]] is empty, so values have no names: {_ADVICE}")
@@ -45,7 +45,7 @@ def read_types(path: Path | None) -> Mapping[str, tuple[str, ...]]:
 
 
 def parse_types(table: bytes) -> dict[str, tuple[str, ...]]:
-    """The names of the values of each type. Raises ValueError for a line that is neither a type nor a comment."""
+    """Parse ``types.db`` content into the value names of each type. Raises ValueError for an invalid line."""
     types = {}
     for number, line in enumerate(table.decode().splitlines(), 1):
         name, *sources = line.partition("#")[0].replace(",", " ").split() or [""]

@@ -1,4 +1,4 @@
-"""Graphite's text protocol: lines of name, value and time.
+"""Graphite's plaintext protocol, in which each line has a name, a value and a timestamp.
 
-``templates`` says which measurement, tags and field a name stands for; ``decoder`` makes points of the lines.
+``templates`` maps a name to a measurement, tags and a field, and ``decoder`` converts the lines to points.
 """

@@ -1,4 +1,4 @@
-"""Makes points of lines ``name value seconds``."""
+"""Converts Graphite lines of the form ``name value seconds`` to points."""
 
 from __future__ import annotations
 
@@ -28,33 +28,33 @@ if TYPE_CHECKING:
     Floats = npt.NDArray[np.float64]
 
 _REMEMBERED_CHARS = 1_000
-"""Longer names are taken apart each time."""
+"""The maximum length of a cached name. Longer names are parsed every time."""
 _MOST_SECONDS = MAX_TIME_NS // 10**9
 _NOW = "-1"
-"""The time that stands for the time of arrival."""
+"""The special timestamp that means the time of arrival."""
 _COLUMNS = {"name": pa.dictionary(pa.int32(), pa.string()), "value": pa.float64(), "seconds": pa.float64()}
 _PLAIN = csv.ParseOptions(delimiter=" ", quote_char=False)
 _TYPES = csv.ConvertOptions(column_types=_COLUMNS, null_values=[])
 _NOWHERE = Target("", b"")
-"""The target of names that cannot be stored."""
+"""The placeholder target for names that cannot be stored."""
 
 
 class GraphiteDecoder:
-    """The ``Decoder`` of one listener."""
+    """The ``Decoder`` for one Graphite listener, which applies that listener's templates."""
 
     def __init__(self, templates: Templates) -> None:
         self._templates = templates
         self._remembered = Memo(self._target, lambda name, target: len(name) + target_bytes(target)).__getitem__
 
     def __call__(self, messages: Sequence[Message]) -> Parsed:
-        """The points of all lines; those with the value ``nan`` are left out, and not refused."""
+        """Decode Graphite lines into points. Lines with the value ``nan`` are skipped without an error."""
         parsed = self._decode_plain(b"\n".join([message.data for message in messages]))
         return self._decode_all(messages) if parsed is None else parsed
 
     def _decode_plain(self, data: bytes) -> Parsed | None:
-        """The points of lines that are all good, with one blank between their parts; None where one is not.
+        """Decode lines in bulk if all are valid and separated by single spaces; otherwise return None.
 
-        This takes a fraction of the time of ``_decode_all``, and leaves the interpreter to others meanwhile.
+        This is several times faster than ``_decode_all`` and releases the GIL.
         """
         if b"\t" in data or data.count(b"\r") > data.count(b"\r\n"):
             return None
@@ -109,13 +109,13 @@ class GraphiteDecoder:
             return _NOWHERE
 
     def _named(self, name: str) -> Target:
-        """Where the values of a name go. Raises BadSample, and UnicodeEncodeError for a name that is not UTF-8."""
+        """Return the series and field for a name. Raises BadSample, or UnicodeEncodeError if it is not UTF-8."""
         if len(name) > MAX_KEY_BYTES:
             raise BadSample(f"max key length exceeded: {len(name)} > {MAX_KEY_BYTES}")
         path, *pairs = name.split(";")
         tags = dict(pair.partition("=")[::2] for pair in pairs)
         if not all("=" in pair[1:] for pair in pairs):
-            path, tags = name, {}  # no tags of Graphite 1.1, but a name with semicolons
+            path, tags = name, {}  # a name that contains semicolons, not Graphite 1.1 tags
         meaning = self._templates.apply(path)
         target = target_of(meaning.measurement, meaning.tags | tags)
         if meaning.field == "time":
@@ -128,7 +128,7 @@ class GraphiteDecoder:
         refused.count += len(lines[MAX_REPORTED_LINES:])
 
     def _problem(self, name: str, value: str, seconds: str) -> str:
-        """Why a line is refused."""
+        """Return the reason why a line was rejected."""
         if not math.isfinite(_number(value)):
             return f'the value "{value}" is not a finite number'
         try:
@@ -141,7 +141,7 @@ class GraphiteDecoder:
 
 
 def _lines(data: bytes, refused: Refused) -> list[list[str]]:
-    """Name, value and time of each line."""
+    """Split ``data`` into the name, value and timestamp of each line, recording malformed lines as rejected."""
     lines = [line.split() for line in data.decode(errors="surrogateescape").split("\n")]
     if set(map(len, lines)) <= {0, 3}:
         return list(filter(None, lines))
@@ -161,7 +161,7 @@ def _bytes_of(line: list[str]) -> bytes:
 
 
 def _number(text: str) -> float:
-    """Infinity for what is no number."""
+    """Parse a float, returning infinity if the string is not a number."""
     try:
         return float(text)
     except ValueError:
@@ -170,13 +170,16 @@ def _number(text: str) -> float:
 
 def _numbers(texts: Sequence[str]) -> Floats:
     try:
-        return np.asarray(pa.array(texts, pa.string()).cast(pa.float64()))  # a third of the time of float()
-    except ValueError:  # of pyarrow, too
+        return np.asarray(pa.array(texts, pa.string()).cast(pa.float64()))  # three times as fast as float()
+    except ValueError:  # pyarrow's parse error is also a ValueError
         return np.fromiter(map(_number, texts), np.float64, len(texts))
 
 
 def _times(seconds: Floats, messages: Sequence[Message], counts: Sequence[int]) -> Int64s:
-    """Nanoseconds. Lines without a time get that of their message, and each its own: a series has one value a time."""
+    """Convert timestamps to nanoseconds, using the arrival time for lines that have none.
+
+    Each such line gets a distinct timestamp, so that values of the same series do not overwrite each other.
+    """
     times = _nanoseconds(seconds)
     if (without := seconds == float(_NOW)).any():
         received = np.repeat(np.array([message.received_ns for message in messages], np.int64), counts)

@@ -1,4 +1,4 @@
-"""Takes the names of Graphite apart, by the templates of InfluxDB 1.x: ``[filter] template [tag=value,…]``."""
+"""Parses Graphite names with InfluxDB 1.x templates of the form ``[filter] template [tag=value,…]``."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class Meaning(NamedTuple):
-    """What a name stands for. ``measurement`` and ``field`` are empty where the template finds none."""
+    """The measurement, tags and field parsed from a Graphite name. Parts that the template omits are empty."""
 
     measurement: str
     tags: dict[str, str]
@@ -19,9 +19,10 @@ class Meaning(NamedTuple):
 
 
 class _Template(NamedTuple):
-    """``parts``: for each part of a name ``measurement``, ``field``, one of them with ``*``, a tag's key, or nothing.
+    """A parsed Graphite template.
 
-    ``tags``: extra ones.
+    ``parts`` gives the role of each component of a name: ``measurement``, ``field``, either of those followed by ``*``,
+    a tag key, or an empty string to skip the component. ``tags`` holds additional fixed tags.
     """
 
     parts: tuple[str, ...]
@@ -51,10 +52,11 @@ class _Template(NamedTuple):
 
 
 class _Filters:
-    """Templates by the parts of their filters, as a tree.
+    """A trie that maps the components of filters to their templates.
 
-    A name goes down by its own parts, or by ``*`` where there is none, and takes the template where it stops: a filter
-    is the beginning of the names that it covers. ``a.*`` also covers what ``a`` does, where that was added earlier.
+    A lookup follows the name's components, falling back to ``*`` if there is no exact match, and returns the template
+    at the node where it stops. A filter therefore matches by prefix. The ``a.*`` node inherits the template of ``a`` if
+    ``a`` was added first.
     """
 
     def __init__(self, template: _Template | None = None) -> None:
@@ -80,7 +82,7 @@ class _Filters:
 
 
 class Templates:
-    """The settings ``templates``, ``separator`` and ``tags`` of one listener; raises ConfigError for a bad one."""
+    """One listener's ``templates``, ``separator`` and ``tags`` settings. Raises ConfigError if one is invalid."""
 
     def __init__(self, templates: Sequence[str] = (), separator: str = ".", tags: Sequence[str] = ()) -> None:
         self._separator = separator
@@ -102,7 +104,7 @@ class Templates:
                 self._otherwise = template
 
     def apply(self, name: str) -> Meaning:
-        """What a name stands for; where no template finds a measurement, the name itself is the measurement."""
+        """Parse a name with the matching template. If no measurement results, the whole name is the measurement."""
         template = self._filters.find(name) or self._otherwise
         if template is None:
             return Meaning(name, dict(self._tags), "value")
@@ -111,7 +113,7 @@ class Templates:
 
 
 def _read(text: str) -> tuple[str, _Template]:
-    """The filter of a template, empty where it has none, and the template."""
+    """Parse a template string, and return its filter (empty if there is none) and the template."""
     words = text.split()
     tags = _tags(words.pop().split(","), f'templates: "{text}"') if len(words) > 1 and "=" in words[-1] else ()
     if not 1 <= len(words) <= 2:

@@ -1,1 +1,1 @@
-"""Ports for agents: ``service`` opens what the configuration names, and ``specs`` says what each protocol needs."""
+"""Dedicated ports for agents: ``service`` opens the configured listeners, and ``specs`` describes each protocol."""

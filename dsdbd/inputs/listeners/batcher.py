@@ -1,4 +1,4 @@
-"""Holds what a listener receives until a batch is full or old enough, then decodes and writes it."""
+"""Buffers the data that a listener receives until a batch is full or times out, then decodes and writes it."""
 
 from __future__ import annotations
 
@@ -34,24 +34,27 @@ _NAMES = (
     "pointsRx",
     "pointsTx",
 )
-"""Names of InfluxDB 1.x, but for ``pointsDropped``: points that could be read, and were not stored."""
+"""InfluxDB 1.x's statistic names, plus ``pointsDropped`` for points that were parsed but not stored."""
 
 
 class Source(Protocol):
-    """Where messages come from: a connection, or a socket for datagrams."""
+    """A source of messages: a connection or a datagram socket."""
 
     def pause(self) -> None:
-        """Receive nothing for now."""
+        """Stop receiving until ``resume`` is called."""
 
     def resume(self) -> None:
-        """Receive again."""
+        """Resume receiving after ``pause``."""
 
     def close(self) -> None:
-        """Receive nothing any more, and be removed from the batcher."""
+        """Stop receiving permanently, and unregister from the batcher."""
 
 
 class BatchLimits(NamedTuple):
-    """``points`` that are written at once, and the time after which fewer are; ``pending``: batches that may wait."""
+    """A listener's batching settings.
+
+    A batch is written when it has ``points`` points or after ``timeout_s``. At most ``pending`` batches may be queued.
+    """
 
     points: int
     pending: int
@@ -59,17 +62,17 @@ class BatchLimits(NamedTuple):
 
 
 def count_lines(data: bytes) -> int:
-    """The points in lines of text, each of which holds one."""
+    """Estimate the number of points in text that has one point per line."""
     return data.count(b"\n") + 1
 
 
 class Batcher:
-    """The way from one listener to the points. Use it on the event loop.
+    """Batches, decodes and writes the messages of one listener. Must be used on the event loop.
 
-    One batch is decoded and written at a time; what arrives meanwhile is the next one, so that batches grow with the
-    load, though none gets larger than a body of ``/write`` may be. When too much waits, the sources pause: a connection
-    then slows its sender down, and datagrams wait in the buffer of the socket. A batch that cannot be written now is
-    written again; nobody else has its points.
+    One batch is decoded and written at a time. Data that arrives in the meantime forms the next batch, so batches grow
+    with the load, up to the maximum size of a ``/write`` body. If too much data is queued, the sources are paused: a
+    connection then applies backpressure to its sender, and datagrams wait in the socket's buffer. A batch that fails
+    temporarily is retried, because the sender will not resend its points.
     """
 
     def __init__(
@@ -82,7 +85,7 @@ class Batcher:
         decode: Decoder,
         count_points: Callable[[bytes], int] = count_lines,
     ) -> None:
-        """``name``: of the listener, for the log and ``dsdb top``."""
+        """Create the batcher. ``name`` identifies the listener in the log and in ``dsdb top``."""
         self.counters = dict.fromkeys(_NAMES, 0)
         self._node = node
         self._intake = intake
@@ -104,11 +107,11 @@ class Batcher:
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        """Begin to write; until then messages wait."""
+        """Start the task that writes batches. Messages are only queued until then."""
         self._task = asyncio.get_running_loop().create_task(self._run(), name=f"input {self._name}")
 
     async def stop(self, timeout_s: float) -> None:
-        """Close the sources, and write what has arrived, for so long at most."""
+        """Close the sources and write the queued messages, waiting at most ``timeout_s`` seconds."""
         for source in list(self._sources):
             source.close()
         if self._task is not None:
@@ -125,20 +128,20 @@ class Batcher:
         self._refusals.close()
 
     def add_source(self, source: Source) -> None:
-        """Slow this source down, too, from now on."""
+        """Register a source, so that it is paused whenever the queue is full."""
         self._sources.add(source)
         self._no_sources.clear()
         if self._is_full:
             source.pause()
 
     def remove_source(self, source: Source) -> None:
-        """It has ended."""
+        """Unregister a source that has been closed."""
         self._sources.discard(source)
         if not self._sources:
             self._no_sources.set()
 
     def add(self, data: bytes) -> None:
-        """Take a message."""
+        """Queue a message, and pause the sources if the queue becomes full."""
         self.counters["bytesRx"] += len(data)
         was_full = self._is_full
         self._waiting.append(Message(data, self._node.clock.now_ns()))
@@ -153,13 +156,13 @@ class Batcher:
                 source.pause()
 
     def refuse(self, count: int, example: str) -> None:
-        """Count what a source received and gave up, because it cannot be a message."""
+        """Count and log input that a source discarded because it is not a valid message."""
         self.counters["pointsParseFail"] += count
         self._refusals.add(count, example)
 
     @property
     def sources(self) -> int:
-        """How many sources there are."""
+        """The number of open sources."""
         return len(self._sources)
 
     @property
@@ -183,7 +186,7 @@ class Batcher:
                 await self._write(messages)
 
     async def _write(self, messages: list[Message]) -> None:
-        """Store a batch; try again as long as that may help."""
+        """Decode and store a batch, retrying with backoff unless the error is permanent."""
         decoded: Parsed | None = None
         failures = 0
         while True:

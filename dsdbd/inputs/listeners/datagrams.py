@@ -1,4 +1,4 @@
-"""Sockets on which agents send datagrams."""
+"""UDP sockets that receive datagrams from agents."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ log = structlog.get_logger("input")
 _MAX_BYTES = 65_536
 _DATAGRAMS_PER_WAKEUP = 256
 _BUFFER_BYTES = 8 << 20
-"""Receive buffer that is asked for where none is configured; the system gives as much of it as it allows."""
+"""The receive buffer size to request if none is configured. The kernel may grant less."""
 _SO_RCVBUFFORCE, _SO_MEMINFO = 33, 55
 _MEMORY_FIGURES = struct.Struct("=9I")
-"""What SO_MEMINFO gives; the last figure counts the datagrams that found the buffer full."""
+"""The result of SO_MEMINFO. The last value counts the datagrams dropped because the buffer was full."""
 
 
 class DatagramSocket:
-    """Gives datagrams to the batcher. What nobody read in time, so that the system dropped it, is counted."""
+    """Passes received datagrams to the batcher, and reports how many the kernel dropped."""
 
     def __init__(self, sock: socket.socket, batcher: Batcher, buffer_bytes: int) -> None:
-        """``buffer_bytes``: of the socket; 0 for as much as the system allows."""
+        """Start receiving. ``buffer_bytes`` is the socket's receive buffer size, or 0 for the default."""
         self._sock = sock
         self._batcher = batcher
         self._loop = asyncio.get_running_loop()
@@ -44,22 +44,22 @@ class DatagramSocket:
 
     @property
     def lost(self) -> int:
-        """Datagrams that the system dropped since the start."""
+        """The number of datagrams that the kernel has dropped since the socket was opened."""
         if self._sock.fileno() < 0:
             return 0
         figures = self._sock.getsockopt(socket.SOL_SOCKET, _SO_MEMINFO, _MEMORY_FIGURES.size)
         return int(_MEMORY_FIGURES.unpack(figures)[-1])
 
     def pause(self) -> None:
-        """Leave datagrams in the buffer of the socket."""
+        """Stop reading, so that datagrams accumulate in the socket's buffer."""
         self._loop.remove_reader(self._sock.fileno())
 
     def resume(self) -> None:
-        """Receive again."""
+        """Start or resume reading datagrams."""
         self._loop.add_reader(self._sock.fileno(), self._receive)
 
     def close(self) -> None:
-        """Take what has arrived, and close the socket."""
+        """Read the datagrams that have already arrived, and close the socket."""
         self._receive()
         self.pause()
         self._batcher.remove_source(self)
@@ -73,7 +73,7 @@ class DatagramSocket:
 
 
 def _enlarge_buffer(sock: socket.socket, size_bytes: int) -> None:
-    """Ask for a receive buffer; root gets it whatever the system's limit is."""
+    """Request a receive buffer size. A process running as root can exceed the system limit."""
     try:
         sock.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, size_bytes)
     except PermissionError:

@@ -1,4 +1,4 @@
-"""Connections on which agents send lines of text, for hours, without an answer."""
+"""Long-lived connections on which agents send lines of text and expect no response."""
 
 from __future__ import annotations
 
@@ -16,22 +16,22 @@ _PART_OF_FILES = 4
 
 
 def _max_connections() -> int:
-    """Connections of one listener beyond which further ones are closed: the storage needs open files, too."""
+    """Return the connection limit per listener, which leaves file descriptors for the storage engine."""
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0] // _PART_OF_FILES
 
 
 class LineConnection(asyncio.Protocol):
-    """Gives whole lines to the batcher; the last one counts without its end, too."""
+    """Passes complete lines to the batcher. The last line of a connection does not need a trailing newline."""
 
     def __init__(self, batcher: Batcher) -> None:
         self.batcher = batcher
         self.transport: asyncio.Transport | None = None
         self._part = b""
         self._is_skipping = False
-        """Whether the present line is too long, and its rest is left out."""
+        """Whether the current line is too long and the rest of it is being discarded."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Begin to receive."""
+        """Register the connection with the batcher, and abort it if the listener has too many connections."""
         self.transport = cast("asyncio.Transport", transport)
         if self.batcher.sources >= _max_connections():
             self.transport.abort()
@@ -40,7 +40,7 @@ class LineConnection(asyncio.Protocol):
         self.batcher.add_source(self)
 
     def connection_lost(self, _: Exception | None) -> None:
-        """Store the last line."""
+        """Unregister the connection, and pass on its final unterminated line."""
         self.batcher.counters["connsActive"] -= 1
         self.batcher.remove_source(self)
         if self._part:
@@ -48,7 +48,7 @@ class LineConnection(asyncio.Protocol):
             self._part = b""
 
     def data_received(self, data: bytes) -> None:
-        """Take the lines that have ended, and keep the rest."""
+        """Pass on the complete lines, and buffer the remainder."""
         end = data.rfind(b"\n") + 1
         if self._is_skipping:
             start = data.find(b"\n") + 1
@@ -66,20 +66,20 @@ class LineConnection(asyncio.Protocol):
             self._part, self._is_skipping = b"", True
 
     def take(self, lines: bytes) -> None:
-        """Use whole lines."""
+        """Pass complete lines to the batcher."""
         self.batcher.add(lines)
 
     def pause(self) -> None:
-        """Let the sender wait."""
+        """Stop reading, which applies backpressure to the sender."""
         if self.transport is not None and not self.transport.is_closing():
             self.transport.pause_reading()
 
     def resume(self) -> None:
-        """Receive again."""
+        """Resume reading from the connection."""
         if self.transport is not None and not self.transport.is_closing():
             self.transport.resume_reading()
 
     def close(self) -> None:
-        """End the connection."""
+        """Close the connection."""
         if self.transport is not None:
             self.transport.close()

@@ -1,4 +1,4 @@
-"""Connections on which agents speak OpenTSDB's lines or its HTTP API."""
+"""Connections on which agents use OpenTSDB's telnet protocol or its HTTP API."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ if TYPE_CHECKING:
 
 _VERSION_REQUEST = re.compile(rb"^[ \t]*version[ \t]*\r?$", re.MULTILINE)
 _VERSION: Final = b"InfluxDB TSDB proxy"
-"""The answer of InfluxDB 1.x. Agents ask only to see whether there is one."""
+"""InfluxDB 1.x's reply to ``version``. Agents send that command only to check that the server responds."""
 _TLS_HANDSHAKE: Final = b"\x16"
 _MAX_UNREAD_BYTES: Final = 4096
 
 
 class OpentsdbConnection(LineConnection):
-    """Takes lines, or hands the connection to HTTP.
+    """Receives telnet protocol lines, or hands the connection over to the HTTP server.
 
-    The first byte tells them apart, as in OpenTSDB: methods of HTTP begin with a capital letter, and words of the lines
-    never do.
+    As in OpenTSDB, the first byte determines the protocol: HTTP methods start with an uppercase letter, and telnet
+    commands never do.
     """
 
     def __init__(self, batcher: Batcher, make_http: Callable[[], asyncio.Protocol]) -> None:
@@ -33,7 +33,7 @@ class OpentsdbConnection(LineConnection):
         self._is_new = True
 
     def data_received(self, data: bytes) -> None:
-        """Take lines, or the first bytes of HTTP."""
+        """Detect the protocol from the first bytes, then process lines or hand the connection over to HTTP."""
         if self._is_new and data[:1].isupper():
             self._hand_over(data)
         elif self._is_new and data[:1] == _TLS_HANDSHAKE:
@@ -44,9 +44,9 @@ class OpentsdbConnection(LineConnection):
         self._is_new = False
 
     def take(self, lines: bytes) -> None:
-        """Answer the requests among them that have an answer."""
+        """Reply to any ``version`` commands, and pass the lines to the batcher."""
         asked = len(_VERSION_REQUEST.findall(lines))
-        # A client that reads nothing gets no more answers: they would wait in memory.
+        # Stop replying to a client that does not read, because the replies would accumulate in memory.
         if asked and self.transport is not None and self.transport.get_write_buffer_size() < _MAX_UNREAD_BYTES:
             self.transport.write(_VERSION * asked)
         super().take(lines)

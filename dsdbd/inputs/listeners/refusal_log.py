@@ -1,4 +1,4 @@
-"""Logs what a listener could not read or store: at once, then once a minute with a count and an example."""
+"""Logs a listener's rejected points: immediately at first, then once a minute with a count and an example."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _PAUSE_S = 60.0
 
 
 class RefusalLog:
-    """What one listener refused. Use it on the event loop."""
+    """A rate-limited log of the points that one listener rejected. Must be used on the event loop."""
 
     def __init__(self, listener: str) -> None:
         self._listener = listener
@@ -28,7 +28,7 @@ class RefusalLog:
         self._timer: asyncio.TimerHandle | None = None
 
     def add_unreadable(self, parsed: Parsed) -> int:
-        """Note the lines and packets that gave no point; returns how many there are."""
+        """Record the lines and packets that could not be parsed, and return their number."""
         count = parsed.error_count + parsed.conflict_count
         if count:
             first = (parsed.errors or parsed.conflicts)[0]
@@ -36,26 +36,26 @@ class RefusalLog:
         return count
 
     def add_dropped(self, dropped: list[DroppedPoints]) -> int:
-        """Note points that could be read, and were not stored; returns how many there are."""
+        """Record the points that were parsed but not stored, and return their number."""
         for one in dropped:
             self.add(one.count, one.reason)
         return sum(one.count for one in dropped)
 
     def add(self, count: int, example: str) -> None:
-        """Note that ``count`` points were refused."""
+        """Record that ``count`` points were rejected, with an example for the log."""
         self._count += count
         self._example = example
         if self._timer is None:
             self._write()
 
     def close(self) -> None:
-        """Log what is left."""
+        """Log any rejections that have not been logged yet."""
         if self._timer is not None:
             self._timer.cancel()
             self._flush()
 
     def _write(self) -> None:
-        """Log what there is, and no more for a minute."""
+        """Log the pending rejections, and suppress further log lines for a minute."""
         self._timer = None
         if self._count:
             self._flush()

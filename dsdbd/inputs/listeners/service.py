@@ -1,4 +1,4 @@
-"""The listeners of a node for other protocols: ``[[graphite]]``, ``[[collectd]]``, ``[[opentsdb]]``, ``[[udp]]``."""
+"""A node's listeners for other protocols: ``[[graphite]]``, ``[[collectd]]``, ``[[opentsdb]]`` and ``[[udp]]``."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("input")
 _STOP_TIMEOUT_S = 3.0
-"""How long the last batches may take when the daemon stops."""
+"""How long the daemon waits at shutdown for the last batches to be written."""
 
 
 class _Listener:
@@ -41,7 +41,7 @@ class _Listener:
         self.spec = spec
         self._tls = None if spec.tls is None else server_tls(*spec.tls)
         self.certificates = _certificates(spec)
-        """The file with the certificate and when it ends, where there is one."""
+        """The certificate's path and expiry time, if the listener uses TLS."""
         self.sockets = _bind(spec)
         self._batcher: Batcher | None = None
         self._datagrams: list[DatagramSocket] = []
@@ -77,11 +77,11 @@ class _Listener:
         self.close_sockets()
 
     def renew_certificate(self) -> None:
-        """Read the certificate again for new connections."""
+        """Reload the TLS certificate for new connections."""
         if self._tls is None or self.spec.tls is None:
             return
         try:
-            server_tls(*self.spec.tls)  # one that cannot be used would spoil the present context
+            server_tls(*self.spec.tls)  # validate first, because a failed load would corrupt the live context
             self._tls.load_cert_chain(*self.spec.tls)
             self.certificates = _certificates(self.spec)
         except ConfigError as error:
@@ -94,7 +94,7 @@ class _Listener:
             sock.close()
 
     def statistics(self) -> tuple[dict[str, str], dict[str, int]]:
-        """Tags and counters."""
+        """Return the tags that identify the listener, and its counters."""
         spec = self.spec
         tags = {"bind": spec.address, "proto": spec.protocol}
         counters = {} if self._batcher is None else dict(self._batcher.counters)
@@ -104,7 +104,7 @@ class _Listener:
 
 
 class Inputs:
-    """Every listener of the node. ``bind`` before all else, ``start`` when the node can store points."""
+    """Manages all of a node's listeners. Call ``bind`` first, and ``start`` once the node can store points."""
 
     def __init__(self, node: LocalNode, intake: Intake) -> None:
         self._node = node
@@ -112,7 +112,7 @@ class Inputs:
         self._listeners: list[_Listener] = []
 
     def bind(self) -> None:
-        """Take the addresses of all listeners. Raises AddressError and ConfigError."""
+        """Bind the addresses of all listeners. Raises AddressError or ConfigError."""
         try:
             for spec in listener_specs(self._node.config):
                 self._listeners.append(_Listener(spec))
@@ -127,21 +127,21 @@ class Inputs:
         return [listener.statistics() for listener in self._listeners if listener.spec.section == section]
 
     async def start(self, make_http: MakeHttp) -> None:
-        """Begin to receive. ``make_http``: the HTTP server of a listener that has one."""
+        """Start all listeners. ``make_http`` creates the HTTP server for a listener that needs one."""
         for listener in self._listeners:
             await listener.start(self._node, self._intake, make_http)
 
     def certificates(self) -> TaggedCounters:
-        """The certificates and when they end, for the statistics of the node."""
+        """Return the path and expiry time of each listener's certificate, for the node's statistics."""
         return [one for listener in self._listeners for one in listener.certificates]
 
     def renew_certificates(self) -> None:
-        """Read the certificates again; the old one stays in use if the new one cannot be read."""
+        """Reload the certificates. If a certificate cannot be read, the old one remains in use."""
         for listener in self._listeners:
             listener.renew_certificate()
 
     async def stop(self) -> None:
-        """Receive nothing more, and store what has arrived."""
+        """Stop receiving, and store the data that has already arrived."""
         await asyncio.gather(*(listener.stop() for listener in self._listeners))
 
 
@@ -154,7 +154,7 @@ def _certificates(spec: ListenerSpec) -> TaggedCounters:
 
 
 def _bind(spec: ListenerSpec) -> list[socket.socket]:
-    """The sockets of a listener. Raises AddressError."""
+    """Bind and return a listener's sockets. Raises AddressError."""
     host, port = split_address(spec.address)
     first, *others = resolve(spec.address, host, port)
     try:

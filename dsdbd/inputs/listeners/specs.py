@@ -1,4 +1,4 @@
-"""What a listener of each protocol needs, as the configuration has it."""
+"""Builds the specification of each protocol's listener from the configuration."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 
 class ListenerSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """One listener. ``section``: its section in the configuration, which also names it in statistics."""
+    """The settings of one listener. ``section`` is its configuration section and its name in the statistics."""
 
     section: str
     address: str
@@ -40,18 +40,18 @@ class ListenerSpec(msgspec.Struct, frozen=True, kw_only=True):
     count_points: Callable[[bytes], int] = count_lines
     buffer_bytes: int = 0
     tls: tuple[Path, Path | None] | None = None
-    """The files with the certificate and its key, where connections use TLS."""
+    """The paths of the certificate and the private key, if the listener uses TLS."""
     takes_http: bool = False
-    """Whether connections may also speak OpenTSDB's HTTP API."""
+    """Whether the listener also serves OpenTSDB's HTTP API."""
 
     @property
     def protocol(self) -> str:
-        """``udp`` or ``tcp``: one port may have a listener for each."""
+        """The transport protocol, ``udp`` or ``tcp``. A port can have one listener for each."""
         return "udp" if self.transport == socket.SOCK_DGRAM else "tcp"
 
 
 def listener_specs(config: Config) -> Iterator[ListenerSpec]:
-    """Those of every listener that is enabled. Raises ConfigError."""
+    """Yield the specification of every enabled listener. Raises ConfigError."""
     yield from (_graphite(one) for one in config.graphite if one.enabled)
     yield from (_collectd(one) for one in config.collectd if one.enabled)
     yield from (_opentsdb(one) for one in config.opentsdb if one.enabled)

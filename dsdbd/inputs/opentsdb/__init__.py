@@ -1,1 +1,1 @@
-"""OpenTSDB: lines of its telnet interface, and the bodies of ``/api/put``. Both come in on one port."""
+"""Decoders for OpenTSDB's telnet protocol and its ``/api/put`` bodies, which share one port."""

@@ -1,4 +1,4 @@
-"""Lines of OpenTSDB's telnet interface: ``put METRIC TIME VALUE [TAG=VALUE …]``."""
+"""Decodes OpenTSDB's telnet protocol: ``put METRIC TIME VALUE [TAG=VALUE …]``."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ if TYPE_CHECKING:
     from dsdbd.model.samples import Target
 
 VERSION_REQUEST = b"version"
-"""The only line that is answered. It holds no sample."""
+"""The only command that receives a reply. It does not contain a sample."""
 
 
 def decode_lines(messages: Sequence[Message]) -> Parsed:
-    """The samples of whole lines; words other than ``put`` are refused."""
+    """Decode complete lines into samples. Commands other than ``put`` and ``version`` are rejected."""
     samples = SampleCollector()
     places: dict[tuple[bytes, bytes], int] = {}
     number = 0
@@ -47,7 +47,7 @@ def decode_lines(messages: Sequence[Message]) -> Parsed:
 
 
 def _target(words: tuple[bytes, bytes]) -> Target:
-    """Where the sample of a line goes; as in InfluxDB, a word that is no tag costs only itself. Raises BadSample."""
+    """Return the series for a metric and its tags. As in InfluxDB, malformed tags are ignored. Raises BadSample."""
     metric, tags = words
     pairs = (word.partition("=") for word in tags.decode(errors="replace").split())
     return target_of(metric.decode(errors="replace"), {name: value for name, _, value in pairs})

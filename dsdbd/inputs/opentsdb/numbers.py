@@ -1,4 +1,4 @@
-"""Times and values as OpenTSDB's agents write them."""
+"""Parses the timestamps and values that OpenTSDB agents send."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from dsdbd.inputs.samples import BadSample
 from dsdbd.model.timestamps import MAX_TIME_NS
 
 _FIRST_MILLISECONDS = 10**10
-"""A time from here on is in milliseconds: as seconds it would be in the year 2286."""
+"""Timestamps of at least this value are in milliseconds; as seconds, they would be in the year 2286 or later."""
 _TIME = re.compile(rb"([0-9]{1,19})(?:\.([0-9]+))?")
 
 
 def value_of(text: bytes) -> float | None:
-    """The value of a sample; None for "not a number", which agents send where they have no value.
+    """Parse a sample's value. Return None for NaN, which agents send if they have no value.
 
-    Raises BadSample for anything else that cannot be stored.
+    Raises BadSample if the value is not a number or is infinite.
     """
     try:
         value = float(text)
@@ -28,7 +28,7 @@ def value_of(text: bytes) -> float | None:
 
 
 def time_of(text: bytes) -> int:
-    """Nanoseconds of a time in seconds, with or without a fraction, or in milliseconds. Raises BadSample."""
+    """Parse a timestamp in seconds (optionally fractional) or milliseconds into nanoseconds. Raises BadSample."""
     match = _TIME.fullmatch(text)
     if match is not None:
         whole = int(match[1])

@@ -1,4 +1,4 @@
-"""Bodies of OpenTSDB's ``/api/put``: one data point as a JSON object, or an array of them."""
+"""Decodes an OpenTSDB ``/api/put`` body, which is one JSON data point or an array of data points."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ _MAX_TAGS: Final = MAX_KEY_BYTES // len(",a=b")
 
 
 def decode_put(body: bytes) -> Parsed:
-    """The samples of an unpacked body; the errors name the data points by their JSON, numbered from 1.
+    """Decode a decompressed body into samples. Each error contains the data point's JSON and 1-based index.
 
-    Raises RequestError where it is no such JSON.
+    Raises RequestError if the body is not a JSON object or array.
     """
     check_entries(body.count(b","), _LEAST_BYTES_PER_COMMA, body)
     try:
@@ -55,7 +55,7 @@ def decode_put(body: bytes) -> Parsed:
 
 
 def _text(point: dict[str, Any], key: str) -> bytes:
-    """A number as text, because some senders write numbers in quotes."""
+    """Return a numeric property as bytes, accepting strings because some senders quote their numbers."""
     found = point.get(key)
     if isinstance(found, str):
         return found.encode()
@@ -65,7 +65,7 @@ def _text(point: dict[str, Any], key: str) -> bytes:
 
 
 def _tag(value: object) -> str:
-    """The value of a tag, which senders also write as a number."""
+    """Return a tag value as a string, accepting numbers because some senders do not quote them."""
     if value is None or isinstance(value, str):
         return value or ""
     if isinstance(value, dict | list):

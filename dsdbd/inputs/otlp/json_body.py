@@ -1,10 +1,10 @@
-"""Reads a request in JSON.
+"""Parses an OTLP request in JSON encoding.
 
-The classes have the attributes of those in ``opentelemetry-proto`` that ``points`` uses, so that it reads both. The
-reader of the protobuf library would take forty times as long.
+The classes have the same attributes as the ``opentelemetry-proto`` classes that ``points`` uses, so that module can
+process both encodings. The protobuf library's JSON parser would be forty times slower.
 
-OTLP has rules of its own for JSON: names in camel case, 64-bit integers as text or numbers, enumerations as numbers,
-and unknown names are ignored. Its ids in hexadecimal are only in exemplars, which are not read.
+OTLP defines its own JSON mapping: names are in camel case, 64-bit integers are strings or numbers, enumerations are
+numbers, and unknown names are ignored. Hexadecimal IDs occur only in exemplars, which are not parsed.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from dsdbd.inputs.json_entries import check_entries
 Integer = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]
 
 _LEAST_BYTES_PER_OBJECT = 8
-"""A data point has three times as many, and the JSON of an attribute's text hardly fewer."""
+"""A lower bound on the average JSON object size. Real data points and attributes are about three times as large."""
 
 
 class _Message(msgspec.Struct, rename="camel", gc=False):
     def HasField(self, name: str) -> bool:  # noqa: N802 - the name in the protobuf library
-        """Whether an optional field was sent."""
+        """Return True if the optional field ``name`` is present."""
         return getattr(self, name) is not None
 
 
@@ -157,14 +157,14 @@ class _Request(_Message):
 
 
 def read_json(body: bytes) -> _Request:
-    """The request in a body; raises ValueError, and RequestError for one with too many objects."""
+    """Parse a JSON request. Raises ValueError if it is invalid, or RequestError if it has too many objects."""
     check_entries(body.count(b"{"), _LEAST_BYTES_PER_OBJECT, body)
     decoder = json_decoder(_Request, strict=False)
     try:
         try:
             return decoder.decode(body)
         except msgspec.ValidationError:
-            # A few senders write null for what they leave out, which means the same.
+            # Some senders use null for omitted fields, so remove the nulls and retry.
             return decoder.decode(msgspec.json.encode(_without_null(decode_json(body, object))))
     except RecursionError:
         raise ValueError("it is nested too deeply") from None

@@ -1,4 +1,4 @@
-"""Makes points of the metrics in a request; the package says how they look, and why."""
+"""Converts the metrics in an OTLP request to points. The package docstring explains the schema."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ if TYPE_CHECKING:
     _FieldsOf = Callable[[Any, Any], Iterator[tuple[str, float]]]
 
 _NO_RECORDED_VALUE = 1
-"""Flag of a data point by which a sender says that its series has ended."""
+"""The data point flag that marks a series as stale."""
 _DELTA = 1
 _LARGEST_EXPONENT = 1023
 _SMALLEST_EXPONENT = -1074
 
 
 class _Budget:
-    """Room for the attributes of scopes and resources, which each data point repeats in its series."""
+    """Limits the total size of scope and resource attributes, which are repeated in every data point's series key."""
 
     def __init__(self) -> None:
         self._left_bytes = MAX_NEW_KEY_BYTES
@@ -46,9 +46,9 @@ class _Budget:
 
 
 def points_of(request: Any) -> Parsed:
-    """The points of an ``ExportMetricsServiceRequest``, of the protobuf library or of ``json_body``.
+    """Convert an ``ExportMetricsServiceRequest``, from the protobuf library or ``json_body``, to points.
 
-    Each data point that is refused counts as an error. Raises BodyTooLarge.
+    Each rejected data point is counted as an error. Raises BodyTooLarge.
     """
     rows = RowCollector()
     budget = _Budget()
@@ -106,7 +106,7 @@ def _of_sum(data: Any, point: Any) -> Iterator[tuple[str, float]]:
 
 
 def _number(point: Any) -> float:
-    """The value of a data point; not a number where it has none."""
+    """Return the value of a data point, or NaN if it has none. Raises ValueError if the value is infinite."""
     for name in ("as_double", "as_int"):
         if point.HasField(name):
             value = float(getattr(point, name))
@@ -136,15 +136,15 @@ def _of_exponential_histogram(_: Any, point: Any) -> Iterator[tuple[str, float]]
         yield _number_text(point.zero_threshold), below
     for exponent, count in _by_power(point.positive, point.scale):
         below += count
-        if exponent <= _LARGEST_EXPONENT:  # ``count`` has the others, too
+        if exponent <= _LARGEST_EXPONENT:  # larger buckets are still included in ``count``
             yield _number_text(math.ldexp(1.0, exponent)), below
 
 
 def _by_power(buckets: Any, scale: int) -> list[tuple[int, float]]:
-    """The values in the buckets by the next power of two, its exponent first, in ascending order.
+    """Merge exponential buckets up to the next power of two, and return ascending (exponent, count) pairs.
 
-    A bucket with index i has the values up to 2 ** ((i + 1) / 2 ** scale). Empty ones between others stay, so that each
-    bound in the range of the values is a field.
+    The bucket with index i counts values up to 2 ** ((i + 1) / 2 ** scale). Empty buckets between non-empty ones are
+    kept, so that every bound within the range of the values becomes a field.
     """
     counts = np.array(buckets.bucket_counts, np.float64)
     index = np.arange(len(counts)) + buckets.offset
@@ -175,12 +175,12 @@ _FIELDS: dict[str, _FieldsOf] = {
     "exponential_histogram": _of_exponential_histogram,
     "summary": _of_summary,
 }
-"""The fields of a data point, by the kind of its metric."""
+"""Maps each metric type to the function that yields the fields of its data points."""
 
 
 @functools.lru_cache(maxsize=4096)
 def _number_text(value: float) -> str:
-    """``0.005`` or ``10``, as Telegraf writes numbers; with an exponent only where there would be many zeros."""
+    """Format a number as Telegraf does (``0.005``, ``10``), with an exponent only for extreme magnitudes."""
     if value == 0:
         return "0"
     return np.format_float_positional(value, trim="-") if 1e-9 < abs(value) < 1e21 else repr(value)
@@ -191,14 +191,14 @@ def _texts(attributes: Iterable[Any]) -> dict[str, str]:
 
 
 def _text(value: Any) -> str:
-    """The text of an attribute; that of a list or a map is JSON."""
+    """Format an attribute value as a string. Lists and maps are encoded as JSON."""
     if isinstance(value, str):
         return value
     return _number_text(value) if isinstance(value, float) else msgspec.json.encode(value).decode()
 
 
 def _plain(value: Any) -> Any:
-    """The value of an attribute as Python has it; bytes are text in Base64, as in JSON."""
+    """Convert an attribute value to a Python object. Bytes become a Base64 string, as in OTLP's JSON encoding."""
     for name in ("string_value", "bool_value", "int_value", "double_value"):
         if value.HasField(name):
             return getattr(value, name)

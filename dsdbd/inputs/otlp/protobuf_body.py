@@ -1,4 +1,4 @@
-"""Reads a request and writes the answers in the binary form. Importing it loads the classes of the messages."""
+"""Parses OTLP requests and encodes responses in protobuf. Importing this module loads the message classes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2 import (
 
 
 def read_protobuf(body: bytes) -> ExportMetricsServiceRequest:
-    """The request in a body; raises ValueError."""
+    """Parse a protobuf request. Raises ValueError if it is invalid."""
     try:
         return ExportMetricsServiceRequest.FromString(body)
     except DecodeError as error:
@@ -19,11 +19,11 @@ def read_protobuf(body: bytes) -> ExportMetricsServiceRequest:
 
 
 def partial_success(rejected: int, message: str) -> bytes:
-    """The answer to a request of which some data points were rejected."""
+    """Encode the response to a request in which some data points were rejected."""
     part = ExportMetricsPartialSuccess(rejected_data_points=rejected, error_message=message)
     return ExportMetricsServiceResponse(partial_success=part).SerializeToString()
 
 
 def status(message: str) -> bytes:
-    """The ``google.rpc.Status`` of a request that failed: its message has the same number as this one's."""
+    """Encode a ``google.rpc.Status``, reusing a message type whose error text has the same field number."""
     return ExportMetricsPartialSuccess(error_message=message).SerializeToString()

@@ -1,8 +1,8 @@
-"""Prometheus: remote write in both versions, and remote read. Pure; ``http/api`` has the routes.
+"""Prometheus remote write (1.0 and 2.0) and remote read. Performs no I/O; the routes are in ``http/api``.
 
-A metric is a measurement, its labels are tags (``__name__`` as well), and its samples are in the field ``value``, as
-InfluxDB 1.x has them. ``messages`` declares what is on the wire. ``write_request`` reads it into ``samples``, the plain
-series of the first version with ``compiled``, in C++ (``request_reader.hpp``), where that was built; both remember the
-series of all labels that came lately, for a series is sent again and again. ``native_histogram`` makes ordinary series
-of a histogram.
+As in InfluxDB 1.x, a metric becomes a measurement, its labels (including ``__name__``) become tags, and its samples are
+stored in the field ``value``. ``messages`` declares the wire format, and ``write_request`` parses it into ``samples``.
+If the ``compiled`` extension (``request_reader.hpp``) is built, it parses the plain series of version 1.0 in C++. Both
+parsers cache the series of recently seen label sets, because the same series are sent repeatedly. ``native_histogram``
+converts a native histogram to classic histogram series.
 """

@@ -1,4 +1,4 @@
-"""KnownSeries: the series that belong to labels which came lately."""
+"""A cache that maps recently seen Prometheus label sets to their series."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ if TYPE_CHECKING:
     from collections.abc import Hashable, Iterable
 
 ENTRY_BYTES = 300
-"""Objects around the labels and the key of an entry."""
+"""The Python object overhead of a cache entry, in addition to its labels and series key."""
 _NAME, _NAME_BYTES = "__name__", b"__name__"
 _SPECIAL = re.compile(rb"[\\,= \n\r]")
 _UNNAMED = "prom_metric_not_specified"
-"""The measurement of a series without a name, as in InfluxDB 1.x."""
+"""The measurement for a series that has no metric name, as in InfluxDB 1.x."""
 
 
 class BadSeries(Exception):
-    """No point can have these labels; the arguments are the series, as far as it goes, and the reason."""
+    """A label set does not form a valid series. The arguments are the series key, if known, and the reason."""
 
 
 def too_many_labels() -> BodyTooLarge:
-    """The error of a request whose new series take more memory than one may."""
+    """Return the error for a request whose new series exceed the per-request memory limit."""
     return BodyTooLarge(
         f"nothing is stored: the labels of all series take more than {MAX_NEW_KEY_BYTES >> 20} MB; "
         "send them in several requests"
@@ -34,10 +34,10 @@ def too_many_labels() -> BodyTooLarge:
 
 
 class KnownSeries:
-    """Remembers the series of labels, as long as there is room; any thread may use it.
+    """A thread-safe, size-limited cache that maps label sets to series.
 
-    ``recent``: what was asked for since half of the room was used; ``find`` also knows what was asked for in the half
-    before.
+    The cache has two generations of half the size each. ``recent`` is the current generation; ``find`` also searches
+    the previous one.
     """
 
     def __init__(self, max_bytes: int = MAX_KNOWN_LABELS_BYTES) -> None:
@@ -48,28 +48,28 @@ class KnownSeries:
 
     @property
     def size_bytes(self) -> int:
-        """The estimated memory of the labels and keys."""
+        """The estimated memory usage of the cached labels and series keys."""
         return self._recent_bytes + self._older_bytes
 
     def find(self, labels: Hashable) -> Target | None:
-        """The series of some labels, in the form in which ``add`` got them; None where they are unknown."""
+        """Return the cached series for a label set, given in the same form as to ``add``, or None."""
         found = self.recent.get(labels)
         if found is None and (found := self._older.get(labels)) is not None:
             self.add(labels, found)
         return found
 
     def add(self, labels: Hashable, target: Target) -> None:
-        """Remember the series of some labels."""
+        """Cache the series for a label set."""
         if self._recent_bytes > self._max_bytes // 2:
             self._older, self._older_bytes = self.recent, self._recent_bytes
             self.recent, self._recent_bytes = {}, 0
         self.recent[labels] = target
-        # The labels take about as much as the key.
+        # The labels use about as much memory as the series key.
         self._recent_bytes += 2 * len(target.series) + ENTRY_BYTES
 
 
 def _plain_target(labels: list[tuple[bytes, bytes]]) -> Target | None:
-    """The same for labels as nearly all are: a name, in order, and without a character that a key would escape."""
+    """Return the series for sorted labels that include a name and need no escaping, or None for other labels."""
     names = [name for name, _ in labels]
     values = [value for _, value in labels]
     text = b"".join(names + values)
@@ -82,7 +82,10 @@ def _plain_target(labels: list[tuple[bytes, bytes]]) -> Target | None:
 
 
 def target_of(labels: Iterable[tuple[bytes, bytes]], suffix: str = "", bound: str = "") -> Target:
-    """The series of labels: the metric's name with ``suffix``, and ``bound`` as the label ``le``. Raises BadSeries."""
+    """Return the series for a label set. Raises BadSeries if the labels are invalid.
+
+    ``suffix`` is appended to the metric name, and a non-empty ``bound`` is added as the label ``le``.
+    """
     labels = list(labels)
     if not suffix:
         plain = _plain_target(labels)

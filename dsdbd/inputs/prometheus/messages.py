@@ -1,13 +1,13 @@
-"""The messages of Prometheus' remote write and remote read, as far as they are used here.
+"""The subset of Prometheus's remote write and remote read protobuf messages that DSDB uses.
 
-They are declared here instead of being generated from Prometheus' files, of which they are the part that is read or
-written. Other fields are skipped.
+The messages are declared here instead of being generated from Prometheus's ``.proto`` files. Undeclared fields are
+skipped.
 
-A field with a message and one with bytes look the same on the wire. ``WriteRequest`` has its series as bytes, so that
-only a new one is taken apart, and ``QueryResult``, so that no message is made of each sample.
+A nested message and a bytes field have the same wire format. ``WriteRequest`` declares its series as bytes so that only
+new series have to be parsed, and ``QueryResult`` does so to avoid creating a message object for each sample.
 
-The classes are attributes of this module, like ``DecodeError``. The first use of one loads protobuf, for which every
-start would have to wait.
+The message classes and ``DecodeError`` are attributes of this module. The protobuf library is imported on first access,
+to keep startup fast.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ _declaring = threading.Lock()
 
 
 def _declare() -> dict[str, Any]:
-    """The class of each message."""
+    """Build the protobuf message classes, and return them by name."""
     from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
     file = descriptor_pb2.FileDescriptorProto(name=_FILE, package=_PACKAGE, syntax="proto3")
@@ -90,7 +90,7 @@ def _declare() -> dict[str, Any]:
 
 
 def __getattr__(name: str) -> Any:
-    """Make all classes when the first one is asked for."""
+    """Create all message classes when one of them is first accessed."""
     if name != "DecodeError" and name not in _MESSAGES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     with _declaring:

@@ -1,4 +1,4 @@
-"""Native histograms as the ordinary series that people query: NAME_count, NAME_sum, and NAME_bucket for each bound."""
+"""Converts Prometheus native histograms to the classic series NAME_count, NAME_sum and NAME_bucket."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
 _CUSTOM_BOUNDS = -53
-"""The schema of histograms whose bounds are listed."""
+"""The schema number of histograms that have explicit bucket bounds."""
 _SCHEMAS = range(-4, 9)
 
 
 class BadHistogram(Exception):
-    """A histogram that contradicts itself, or is too large; the only argument is the reason."""
+    """A native histogram is inconsistent or too large. The only argument is the reason."""
 
 
 class HistogramSample(NamedTuple):
-    """A sample of one of the ordinary series: what follows the name of the metric, the label ``le``, and the value."""
+    """A sample of a classic histogram series: the metric name's suffix, the ``le`` label and the value."""
 
     suffix: str
     bound: str
@@ -31,9 +31,10 @@ class HistogramSample(NamedTuple):
 
 
 def ordinary_samples(histogram: Any) -> list[HistogramSample]:
-    """The samples that say the same; none where the series has ended. Raises BadHistogram.
+    """Convert a native histogram to classic samples, or to none for a stale marker. Raises BadHistogram.
 
-    Each bucket counts what is in those below it, too. A bound is there where a bucket ends, or begins behind a gap.
+    Bucket counts are cumulative. A bound is emitted at the end of each bucket, and at the start of a bucket that
+    follows a gap.
     """
     if math.isnan(histogram.sum) and not (histogram.count_int or histogram.count_float):
         return []
@@ -42,7 +43,7 @@ def ordinary_samples(histogram: Any) -> list[HistogramSample]:
     total, last = 0.0, -math.inf
     for bound, more in _buckets(histogram):
         total += more
-        # The bucket around zero may reach into the next one.
+        # The zero bucket may overlap the next bucket.
         if last < bound < math.inf:
             samples.append(HistogramSample("_bucket", bound_text(bound), total))
             last = bound
@@ -51,7 +52,7 @@ def ordinary_samples(histogram: Any) -> list[HistogramSample]:
 
 
 def _buckets(histogram: Any) -> Iterator[tuple[float, float]]:
-    """Upper bounds, ascending, and how many values each bucket has."""
+    """Yield the upper bound and the count of each bucket, in ascending order."""
     schema = histogram.schema
     if schema != _CUSTOM_BOUNDS and schema not in _SCHEMAS:
         raise BadHistogram(f"its schema is {schema}; known are {_SCHEMAS[0]} to {_SCHEMAS[-1]} and {_CUSTOM_BOUNDS}")
@@ -80,7 +81,7 @@ def _buckets(histogram: Any) -> Iterator[tuple[float, float]]:
 
 
 def _bound(place: int, schema: int) -> float:
-    """The upper bound of a bucket: of each power of two there are 2**schema."""
+    """Return the upper bound of a bucket. There are 2**schema buckets per power of two."""
     power, part = (place << -schema, 0) if schema < 0 else divmod(place, 1 << schema)
     try:
         return math.ldexp(2.0 ** (part / (1 << max(schema, 0))), power)
@@ -89,7 +90,7 @@ def _bound(place: int, schema: int) -> float:
 
 
 def _counts(spans: Sequence[Any], deltas: Sequence[int], counts: Sequence[float]) -> list[tuple[int, float]]:
-    """Places of the buckets and how many values each has. Raises BadHistogram."""
+    """Return the index and the count of each bucket. Raises BadHistogram."""
     values = list(accumulate(deltas)) if len(deltas) else list(counts)
     if len(values) > MAX_HISTOGRAM_BUCKETS:
         raise BadHistogram(f"it has {len(values)} buckets; {MAX_HISTOGRAM_BUCKETS} are taken")
@@ -105,7 +106,7 @@ def _counts(spans: Sequence[Any], deltas: Sequence[int], counts: Sequence[float]
 
 
 def bound_text(bound: float) -> str:
-    """A bound as Prometheus writes it: 0.005, 1, 1e+06."""
+    """Format a bucket bound as Prometheus does, for example 0.005, 1 or 1e+06."""
     if bound and not 1e-4 <= abs(bound) < 1e6:
         return np.format_float_scientific(bound, trim="-", exp_digits=2)
     return np.format_float_positional(bound, trim="-")

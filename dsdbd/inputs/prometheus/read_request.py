@@ -1,4 +1,4 @@
-"""Reads the bodies of remote read: each query becomes a SELECT of the field ``value``."""
+"""Parses Prometheus remote read requests, and translates each query into a SELECT of the field ``value``."""
 
 from __future__ import annotations
 
@@ -17,40 +17,40 @@ if TYPE_CHECKING:
 
 _NAME = "__name__"
 _OPERATORS = ("=", "!=", "=~", "!~")
-"""By the number of their kind."""
+"""The matcher operators, indexed by their protobuf enum value."""
 _MS = 1_000_000
 
 
 class Matcher(NamedTuple):
-    """A condition on a label; ``operator``: =, !=, =~ or !~. A pattern is about the whole value."""
+    """A condition on a label. ``operator`` is =, !=, =~ or !~, and a regular expression must match the whole value."""
 
     name: str
     operator: str
     value: str
 
     def fits(self, text: str) -> bool:
-        """Whether the condition holds for a value."""
+        """Return True if a label value satisfies the condition."""
         if self.operator in ("=", "!="):
             return (text == self.value) == (self.operator == "=")
         return (re2.search(self.value, text) is not None) == (self.operator == "=~")
 
 
 class Query(NamedTuple):
-    """What Prometheus asks for; both times are included."""
+    """A Prometheus remote read query. Both ends of the time range are inclusive."""
 
     min_ns: int
     max_ns: int
     matchers: tuple[Matcher, ...]
 
     def measurements(self, known: Iterable[str]) -> list[str]:
-        """The measurements that the query is about; ``known``: all that there are."""
+        """Return the measurements that match the query. ``known`` lists the measurements known to this node."""
         conditions = [one for one in self.matchers if one.name == _NAME]
-        # Another node may have got the first points of one that is asked for by its name.
+        # An exact name is queried even if it is unknown here, because another node may just have created it.
         named = [one.value for one in conditions if one.operator == "=" and one.value]
         return [name for name in named[:1] or sorted(known) if all(one.fits(name) for one in conditions)]
 
     def statement(self, database: str, policy: str, measurements: Iterable[str]) -> ast.Select:
-        """``SELECT value::float FROM … WHERE … GROUP BY *``."""
+        """Return the query as a ``SELECT value::float FROM … WHERE … GROUP BY *`` statement."""
         time = ast.VarRef("time")
         condition: ast.Expr = ast.BinaryExpr(
             "AND",
@@ -72,7 +72,7 @@ class Query(NamedTuple):
 
 
 def read_queries(body: bytes) -> list[Query]:
-    """The queries of a ``ReadRequest``. Raises RequestError, in the words of InfluxDB 1.x as far as it has them."""
+    """Parse the queries in a ``ReadRequest``. Raises RequestError, with InfluxDB 1.x's message if there is one."""
     try:
         request = messages.ReadRequest.FromString(body)
     except messages.DecodeError as error:
@@ -82,7 +82,7 @@ def read_queries(body: bytes) -> list[Query]:
         if not query.matchers:
             raise RequestError("expected matcher")
         matchers = tuple(_matcher(one.type, one.name, one.value) for one in query.matchers)
-        # Times within a millisecond are told as that one.
+        # Timestamps are truncated to milliseconds in the response, so include all of the last millisecond.
         first_ns, last_ns = query.start_timestamp_ms * _MS, (query.end_timestamp_ms + 1) * _MS - 1
         queries.append(Query(max(first_ns, MIN_TIME_NS), min(last_ns, MAX_TIME_NS), matchers))
     return queries

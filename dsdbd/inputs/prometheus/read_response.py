@@ -1,4 +1,4 @@
-"""Makes the answers to remote read: for each query its series with their samples."""
+"""Encodes remote read responses, which contain the series and samples for each query."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ if TYPE_CHECKING:
 _NAME = "__name__"
 _MS = 1_000_000
 _SAMPLE_BYTES = 18
-"""Size of a sample on the wire: its head (2), head of the value (1), value (8), head of the time (1), time (6).
+"""The encoded size of a sample: header (2 bytes), value tag (1), value (8), timestamp tag (1), timestamp (6).
 
-A time of another size is before 1971 or after 2109.
+Timestamps before 1971 or after 2109 have a different size.
 """
 _HEADS, _HEAD_BYTES = [0, 1, 2, 11], np.array([0x12, 0x10, 0x09, 0x10], np.uint8)
 _TIME = slice(12, 18)
@@ -36,17 +36,17 @@ class QueryResult:
     def add(
         self, measurement: str, tags: Mapping[str, str], time_ns: npt.NDArray[np.int64], values: npt.NDArray[np.float64]
     ) -> int:
-        """Add samples, ascending by time and later than those that the series has; returns their size in bytes."""
+        """Append samples, which must be in ascending time order across calls, and return their encoded size."""
         labels = {_NAME: measurement, **{name: value for name, value in tags.items() if value}}
         time_ms = time_ns // _MS
-        # Prometheus knows one sample for each millisecond.
+        # Prometheus allows only one sample per millisecond, so keep the last one.
         last = np.append(time_ms[1:] != time_ms[:-1], True)
         encoded = _encode_samples(time_ms[last], values[last])
         self._series.setdefault(tuple(sorted(labels.items())), []).append(encoded)
         return len(encoded)
 
     def series(self) -> list[bytes]:
-        """All series in the order of their labels, encoded."""
+        """Return all encoded series, sorted by their labels."""
         return [_labels(labels) + b"".join(self._series[labels]) for labels in sorted(self._series)]
 
 
@@ -57,7 +57,7 @@ def _labels(labels: Labels) -> bytes:
 
 
 def encode_response(results: Iterable[QueryResult]) -> bytes:
-    """The ``ReadResponse``, not packed."""
+    """Encode the results as an uncompressed ``ReadResponse``."""
     encoded: bytes = messages.ReadResponse(
         results=[{"timeseries": one.series()} for one in results]
     ).SerializeToString()
@@ -65,7 +65,7 @@ def encode_response(results: Iterable[QueryResult]) -> bytes:
 
 
 def _encode_samples(time_ms: npt.NDArray[np.int64], values: npt.NDArray[np.float64]) -> bytes:
-    """Samples as the field ``samples`` of a series."""
+    """Encode samples as the repeated ``samples`` field of a ``TimeSeries`` message."""
     if len(time_ms) and not _MIN_PLAIN_MS <= time_ms.min() <= time_ms.max() < _END_PLAIN_MS:
         samples = [{"timestamp": time, "value": value} for time, value in zip(time_ms.tolist(), values, strict=True)]
         others: bytes = messages.TimeSeries(samples=samples).SerializeToString()

@@ -1,4 +1,4 @@
-"""RemoteSamples: collects the samples of a write."""
+"""Collects the samples of a Prometheus remote write request."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ _MAX_MS = MAX_TIME_NS // _MS
 
 
 class RemoteWrite(Parsed, frozen=True):
-    """The points of a write, and how many samples and histograms were taken, ends of series included."""
+    """The points of a remote write, and the number of accepted samples (including stale markers) and histograms."""
 
     samples: int = 0
     histograms: int = 0
 
 
 class PlainSamples(NamedTuple):
-    """What the compiled reader found: n samples that are stored, in their order.
+    """The n storable samples that the compiled parser found, in request order.
 
-    The first columns are as in ``Samples``. ``number_of``: int32[n], the number of each sample's series in the request.
-    ``values``: float64[n]. ``infinite``: values that no point can have. ``ended``: marks of series that have ended.
-    ``others``: numbers of the series that it leaves to ``write_request``.
+    The first columns are the same as in ``Samples``. ``number_of`` (int32[n]) is the index of each sample's series in
+    the request, and ``values`` is float64[n]. ``infinite`` counts infinite values, which cannot be stored, and
+    ``ended`` counts stale markers. ``others`` lists the indexes of the series that ``write_request`` has to parse.
     """
 
     keys: list[bytes]
@@ -46,20 +46,20 @@ class PlainSamples(NamedTuple):
     others: list[int]
 
     def write(self) -> RemoteWrite:
-        """The points, where there are no other series."""
+        """Return the samples as a complete write. Valid only if ``others`` is empty."""
         words = self.values.view(np.int64)
         points = Samples(self.keys, self.fields, self.key_of, self.field_of, self.time_ns, words)
         return RemoteWrite(points, (), (), len(words), 0, self.infinite, len(words) + self.ended)
 
     def targets(self) -> list[Target]:
-        """Those of ``keys``."""
+        """Return the ``Target`` for each series key in ``keys``."""
         field_of = np.empty(len(self.keys), np.int32)
         field_of[self.key_of] = self.field_of
         return [Target(self.fields[place].measurement, key) for place, key in zip(field_of, self.keys, strict=True)]
 
 
 class RemoteSamples:
-    """Makes points of samples, one by one."""
+    """Collects remote write samples one at a time and converts them to points."""
 
     def __init__(self) -> None:
         self.refused = Refused()
@@ -71,7 +71,7 @@ class RemoteSamples:
         self._histogram_samples = 0
 
     def add(self, number: int, target: Target, time_ms: int, value: float) -> None:
-        """Add a sample of the series with this number in the request; it is refused if no point can have its time."""
+        """Add a sample of the series at index ``number`` in the request, or reject it if its time is out of range."""
         if not -_MAX_MS <= time_ms <= _MAX_MS:
             self.refused.add(number + 1, target.series, f"time outside range: {time_ms} ms")
             return
@@ -81,16 +81,16 @@ class RemoteSamples:
         self._values.append(value)
 
     def note_histogram(self, samples: int) -> None:
-        """Count a histogram, of which so many samples were made."""
+        """Count a native histogram that was converted to ``samples`` samples."""
         self._histograms += 1
         self._histogram_samples += samples
 
     def write(self, plain: PlainSamples | None) -> RemoteWrite:
-        """The points, with the ``plain`` ones among them."""
+        """Return the collected points, merged in request order with the compiled parser's ``plain`` samples."""
         targets = self._targets
         times, values = np.array(self._times_ms, np.int64) * _MS, np.array(self._values, np.float64)
         finite = np.isfinite(values)
-        # Not a number: the mark of a series that has ended, which is no loss. Nor can a point have an infinite value.
+        # NaN is a stale marker, so skipping it loses no data. Infinite values cannot be stored either, but are counted.
         infinite = int(np.count_nonzero(np.isinf(values)))
         taken = len(values) - infinite - self._histogram_samples
         index = np.flatnonzero(finite).astype(np.int32)

@@ -1,4 +1,4 @@
-"""Reads the bodies of remote write: ``prometheus.WriteRequest`` and ``io.prometheus.write.v2.Request``."""
+"""Parses remote write bodies: ``prometheus.WriteRequest`` and ``io.prometheus.write.v2.Request``."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ Labels = tuple[tuple[bytes, bytes], ...]
 
 
 class RemoteWriteReader:
-    """Reads requests, and remembers the series of their labels; any thread may use it.
+    """Parses remote write requests, and caches the series for their label sets. Thread-safe.
 
-    Series of the first version that have nothing but labels and samples are read by compiled code, where it was built:
-    nearly all are of that kind. Every other one is read here.
+    If the compiled extension is built, it parses version 1.0 series that contain only labels and samples, which is
+    nearly all of them. This class parses the remaining series in Python.
     """
 
     def __init__(self, max_bytes: int = MAX_KNOWN_LABELS_BYTES, *, is_compiled: bool = True) -> None:
-        """``max_bytes`` limits the cached labels. A sender uses one of the two readers for nearly all series."""
+        """Create the reader. ``max_bytes`` limits each parser's label cache; a sender mostly uses only one parser."""
         self._known = KnownSeries(max_bytes)
         self._plain = None if RequestReader is None or not is_compiled else RequestReader(max_bytes)
         self._max_bytes = max_bytes
@@ -46,7 +46,7 @@ class RemoteWriteReader:
         self._plain = None if self._plain is None else RequestReader(self._max_bytes)
 
     def read(self, body: bytes) -> RemoteWrite:
-        """The points of a ``WriteRequest``. Raises RequestError for other bytes, BodyTooLarge."""
+        """Parse a version 1.0 ``WriteRequest``. Raises RequestError if it is invalid, or BodyTooLarge."""
         plain = None if self._plain is None else self._plain.read(body)
         if plain is not None and not plain.others:
             return plain.write()
@@ -62,7 +62,10 @@ class RemoteWriteReader:
         return reader.samples.write(plain)
 
     def read_2(self, body: bytes) -> RemoteWrite:
-        """The points of a ``Request`` of the second version, whose labels are numbers of texts. Raises as ``read``."""
+        """Parse a version 2.0 ``Request``, whose labels reference a symbol table.
+
+        Raises the same errors as ``read``.
+        """
         request = _parsed(messages.Request2, body, "io.prometheus.write.v2.Request")
         symbols = list(request.symbols)
         reader = _SeriesReader(self._known)
@@ -93,7 +96,7 @@ class _SeriesReader:
         self._new_bytes = 0
 
     def read(self, number: int, labels: Labels, series: Any) -> None:
-        """Add the samples and histograms of a series; ``number``: its place in the request."""
+        """Add the samples and histograms of the series at index ``number`` in the request."""
         try:
             if series.samples:
                 target = self._target(labels)
