@@ -38,8 +38,8 @@ class RowCollector:
         new_tags = 0 if tags in self._tag_sets else len(tags)
         if reason is None and max(self._columns + len(cells), self._tag_keys + new_tags) > MAX_COLUMNS_PER_WRITE:
             reason = (
-                f"more than {MAX_COLUMNS_PER_WRITE} different fields or tag keys came at once; "
-                "send them in several requests"
+                f"the write has more than {MAX_COLUMNS_PER_WRITE} different fields or tag keys; send them in "
+                "several requests"
             )
         if reason is None and not MIN_TIME_NS <= time_ns <= MAX_TIME_NS:
             reason = f"time outside range {MIN_TIME_NS} - {MAX_TIME_NS}"

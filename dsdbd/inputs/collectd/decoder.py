@@ -58,9 +58,11 @@ class CollectdDecoder:
         if names is None:
             raise BadSample(f'typesdb has no type "{found.type}"')
         if len(names) != len(found.values):
-            raise BadSample(f'type "{found.type}" has {len(names)} values in typesdb, and {len(found.values)} came')
+            raise BadSample(
+                f'type "{found.type}" has {len(names)} values in typesdb, but {len(found.values)} were received'
+            )
         if found.time_ns > MAX_TIME_NS:
-            raise BadSample("its time is after the year 2262")
+            raise BadSample("the timestamp is after the year 2262")
         if any(map(math.isinf, found.values)):
             raise BadSample("a value is infinite")
         return names

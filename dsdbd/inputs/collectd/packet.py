@@ -46,10 +46,10 @@ def estimate_values(packet: bytes) -> int:
 def part_end(packet: bytes, start: int) -> tuple[int, int]:
     """Return the type and the end offset of the part that starts at ``start``. Raises BadPacket."""
     if start + HEAD.size > len(packet):
-        raise BadPacket("it ends inside the head of a part")
+        raise BadPacket("the packet is truncated in a part header")
     kind, length = HEAD.unpack_from(packet, start)
     if length <= HEAD.size or start + length > len(packet):
-        raise BadPacket(f"a part says that it has {length} bytes, and {len(packet) - start} are there")
+        raise BadPacket(f"a part declares {length} bytes, but {len(packet) - start} remain in the packet")
     return kind, start + length
 
 
@@ -71,19 +71,19 @@ def read_packet(packet: bytes) -> list[ValueList]:
         elif kind in (TIME, PRECISE_TIME):
             time_ns = _time(body, precise=kind == PRECISE_TIME)
         elif kind in (SIGNATURE, ENCRYPTED):
-            raise BadPacket("its signed or encrypted part does not stand at the beginning")
+            raise BadPacket("a signed or encrypted part is not at the start of the packet")
     return found
 
 
 def _text(body: bytes) -> str:
     if body[-1] or len(body) > _MAX_TEXT_BYTES:
-        raise BadPacket("a name has no end, or is too long")
+        raise BadPacket("a name is not null-terminated or is too long")
     return body[:-1].decode(errors="replace")
 
 
 def _time(body: bytes, *, precise: bool) -> int:
     if len(body) != _UNSIGNED.size:
-        raise BadPacket("a time has not 64 bits")
+        raise BadPacket("a timestamp is not 64 bits long")
     time = int.from_bytes(body, "big")
     if not precise:
         return time * 10**9
@@ -96,10 +96,10 @@ def _values(body: bytes) -> tuple[float, ...]:
     count = int.from_bytes(body[:2], "big")
     first = 2 + count
     if len(body) != first + 8 * count:
-        raise BadPacket(f"{count} values do not fit into their part")
+        raise BadPacket(f"the length of a part does not match its {count} values")
     try:
         return tuple(
             float(_VALUE_KINDS[body[2 + place]].unpack_from(body, first + 8 * place)[0]) for place in range(count)
         )
     except KeyError as error:
-        raise BadPacket(f"a value is of the unknown kind {error}") from None
+        raise BadPacket(f"a value has the unknown type {error}") from None

@@ -40,8 +40,9 @@ class AuthFile:
         self._passwords: dict[bytes, bytes] = {}
         if not self.passwords() and least is not SecurityLevel.NONE:
             raise ConfigError(
-                f"[[collectd]] has security-level {least.name.lower()}, and no password can be read from its auth-file "
-                f"{path or ''}: write a line user: password for each sender into it, readable for dsdbd"
+                f"[[collectd]] has security-level {least.name.lower()}, but no password can be read from its "
+                f'auth-file {path or ""}: add a "user: password" line for each sender, and make the file '
+                "readable by dsdbd"
             )
 
     def passwords(self) -> Mapping[bytes, bytes]:
@@ -68,10 +69,10 @@ def open_packet(packet: bytes, auth: AuthFile, least: SecurityLevel) -> bytes:
     kind, end = part_end(packet, 0)
     if kind == ENCRYPTED:
         if end != len(packet):
-            raise BadPacket("something follows its encrypted part")
+            raise BadPacket("the packet has trailing data after its encrypted part")
         return _decrypted(packet, auth.passwords())
     if least is SecurityLevel.ENCRYPT:
-        raise BadPacket("it is not encrypted, and security-level is encrypt")
+        raise BadPacket("the packet is not encrypted, but security-level is encrypt")
     if kind == SIGNATURE:
         passwords = auth.passwords()
         # Like collectd, accept a signed packet without verifying it if no passwords are configured.
@@ -79,7 +80,7 @@ def open_packet(packet: bytes, auth: AuthFile, least: SecurityLevel) -> bytes:
             _check_signature(packet, end, passwords)
         return packet[end:]
     if least is SecurityLevel.SIGN:
-        raise BadPacket("it is not signed, and security-level is sign")
+        raise BadPacket("the packet is not signed, but security-level is sign")
     return packet
 
 
@@ -93,10 +94,10 @@ def _password(user: bytes, passwords: Mapping[bytes, bytes]) -> bytes:
 def _check_signature(packet: bytes, end: int, passwords: Mapping[bytes, bytes]) -> None:
     signed = HEAD.size + _HMAC_BYTES
     if end <= signed:
-        raise BadPacket("its signature names no user")
+        raise BadPacket("the packet's signature has no user name")
     password = _password(packet[signed:end], passwords)
     if not hmac.compare_digest(hmac.digest(password, packet[signed:], "sha256"), packet[HEAD.size : signed]):
-        raise BadPacket("its signature does not fit: the password differs, or the packet was altered")
+        raise BadPacket("invalid signature: the password is wrong or the packet was altered")
 
 
 def _decrypted(packet: bytes, passwords: Mapping[bytes, bytes]) -> bytes:
@@ -104,12 +105,12 @@ def _decrypted(packet: bytes, passwords: Mapping[bytes, bytes]) -> bytes:
     vector = name + int.from_bytes(packet[HEAD.size : name], "big")
     start = vector + _VECTOR_BYTES
     if start + _SUM_BYTES > len(packet):
-        raise BadPacket("its encrypted part is too short")
+        raise BadPacket("the packet's encrypted part is too short")
     key = hashlib.sha256(_password(packet[name:vector], passwords)).digest()
     content = _xor_stream(packet[start:], key, packet[vector:start])
     parts = content[_SUM_BYTES:]
     if not hmac.compare_digest(hashlib.sha1(parts, usedforsecurity=False).digest(), content[:_SUM_BYTES]):
-        raise BadPacket("it cannot be decrypted: the password differs, or the packet was altered")
+        raise BadPacket("the packet cannot be decrypted: the password is wrong or the packet was altered")
     return parts
 
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("input")
 _SOURCE = re.compile(r"([^\s:,]+):(?:GAUGE|COUNTER|DERIVE|ABSOLUTE):[^\s:,]+:[^\s:,]+", re.IGNORECASE)
-_ADVICE = "copy types.db from a machine with collectd, and name it in typesdb of [[collectd]]"
+_ADVICE = "copy types.db from a host that has collectd installed, and set typesdb in [[collectd]] to its path"
 
 
 def read_types(path: Path | None) -> Mapping[str, tuple[str, ...]]:
@@ -25,7 +25,7 @@ def read_types(path: Path | None) -> Mapping[str, tuple[str, ...]]:
     directory also contains other files. Raises ConfigError.
     """
     if path is None:
-        raise ConfigError(f"typesdb of [[collectd]] is empty, so values have no names: {_ADVICE}")
+        raise ConfigError(f"typesdb in [[collectd]] is empty, so values cannot be named: {_ADVICE}")
     types: dict[str, tuple[str, ...]] = {}
     try:
         if not path.is_dir():
@@ -36,11 +36,11 @@ def read_types(path: Path | None) -> Mapping[str, tuple[str, ...]]:
             except ValueError as error:
                 log.info("file is no table of collectd's types", file=str(file), reason=str(error))
     except OSError as error:
-        raise ConfigError(f"cannot read collectd's table of types {path}: {error.strerror}; {_ADVICE}") from error
+        raise ConfigError(f"cannot read the collectd types file {path}: {error.strerror}; {_ADVICE}") from error
     except ValueError as error:
-        raise ConfigError(f"{path} is no table of collectd's types: {error}; {_ADVICE}") from error
+        raise ConfigError(f"{path} is not a valid collectd types file: {error}; {_ADVICE}") from error
     if not types:
-        raise ConfigError(f"no file in {path} is a table of collectd's types; {_ADVICE}")
+        raise ConfigError(f"{path} does not contain a valid collectd types file; {_ADVICE}")
     return types
 
 
@@ -52,6 +52,6 @@ def parse_types(table: bytes) -> dict[str, tuple[str, ...]]:
         if name:
             found = [_SOURCE.fullmatch(source) for source in sources]
             if not all(found) or not found:
-                raise ValueError(f"line {number} has no type")
+                raise ValueError(f"line {number} is not a type definition")
             types[name] = tuple(match[1] for match in found if match is not None)
     return types

@@ -137,7 +137,7 @@ class GraphiteDecoder:
             return str(error)
         except UnicodeEncodeError:
             return "the name is not UTF-8"
-        return f'the time "{seconds}" is not in seconds since 1970'
+        return f'the timestamp "{seconds}" is not a valid number of seconds since 1970'
 
 
 def _lines(data: bytes, refused: Refused) -> list[list[str]]:
@@ -152,7 +152,7 @@ def _lines(data: bytes, refused: Refused) -> list[list[str]]:
         elif len(line) == 3:
             found.append(line)
         elif line:
-            refused.add(1, _bytes_of(line), "a line is a name, a value and a time in seconds")
+            refused.add(1, _bytes_of(line), "expected a name, a value and a timestamp in seconds")
     return found
 
 

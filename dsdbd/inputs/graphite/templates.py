@@ -95,7 +95,7 @@ class Templates:
             if filter_ in seen:
                 which = f'the filter "{filter_}"' if filter_ else "no filter"
                 raise ConfigError(
-                    f'[[graphite]] templates: "{text}" is the second one with {which}; remove one of them'
+                    f'[[graphite]] templates: "{text}" is the second template with {which}; remove one of them'
                 )
             seen.add(filter_)
             if filter_:
@@ -117,17 +117,17 @@ def _read(text: str) -> tuple[str, _Template]:
     words = text.split()
     tags = _tags(words.pop().split(","), f'templates: "{text}"') if len(words) > 1 and "=" in words[-1] else ()
     if not 1 <= len(words) <= 2:
-        raise _bad(text, "is not [filter] template [tag=value,…]")
+        raise _bad(text, "is not of the form [filter] template [tag=value,…]")
     filter_ = words[0] if len(words) == 2 else ""
     if any(part != "*" and (not part or "*" in part) for part in filter_.split(".") if filter_):
         raise _bad(text, f'has the filter "{filter_}", whose parts must be a word or *')
     parts = tuple(words[-1].split("."))
     if not {"measurement", "measurement*"} & set(parts):
-        raise _bad(text, "has no part measurement or measurement*")
+        raise _bad(text, "has no measurement or measurement* part")
     if {"measurement*", "field*"} <= set(parts):
-        raise _bad(text, "has measurement* and field*, and only one of them can take the rest of a name")
+        raise _bad(text, "has both measurement* and field*, but only one of them can match the rest of a name")
     if parts.count("field") > 1:
-        raise _bad(text, "has the part field twice, and a point has one field")
+        raise _bad(text, "has more than one field part, but a point can have only one field")
     return filter_, _Template(parts, tags)
 
 

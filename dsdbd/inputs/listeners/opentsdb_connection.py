@@ -37,7 +37,7 @@ class OpentsdbConnection(LineConnection):
         if self._is_new and data[:1].isupper():
             self._hand_over(data)
         elif self._is_new and data[:1] == _TLS_HANDSHAKE:
-            self.batcher.refuse(1, "a client begins with TLS, and tls-enabled is false")
+            self.batcher.refuse(1, "a client started a TLS handshake, but tls-enabled is false")
             self.close()
         else:
             super().data_received(data)
@@ -53,7 +53,7 @@ class OpentsdbConnection(LineConnection):
 
     def _hand_over(self, data: bytes) -> None:
         transport = self.transport
-        assert transport is not None, "data come from it"
+        assert transport is not None, "a transport exists while data is received"
         self.connection_lost(None)
         http = self._make_http()
         transport.set_protocol(http)

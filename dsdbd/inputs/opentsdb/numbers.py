@@ -23,7 +23,7 @@ def value_of(text: bytes) -> float | None:
     except ValueError:
         value = math.inf
     if math.isinf(value) or b"_" in text:
-        raise BadSample(f'"{text[:40].decode(errors="replace")}" is no number that can be stored')
+        raise BadSample(f'"{text[:40].decode(errors="replace")}" is not a finite number')
     return None if math.isnan(value) else value
 
 
@@ -38,4 +38,6 @@ def time_of(text: bytes) -> int:
             time_ns += int(match[2][:9].ljust(9, b"0"))
         if 0 < time_ns <= MAX_TIME_NS:
             return time_ns
-    raise BadSample(f'"{text[:40].decode(errors="replace")}" is no time in seconds or milliseconds since 1970')
+    raise BadSample(
+        f'"{text[:40].decode(errors="replace")}" is not a valid timestamp in seconds or milliseconds since 1970'
+    )

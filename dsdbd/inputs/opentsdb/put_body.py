@@ -29,7 +29,7 @@ def decode_put(body: bytes) -> Parsed:
     try:
         found = msgspec.json.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise RequestError(f"the body is no JSON: {error}") from None
+        raise RequestError(f"the body is not valid JSON: {error}") from None
     if not isinstance(found, dict | list):
         raise RequestError("expected JSON array or hash")
     points = [found] if isinstance(found, dict) else found
@@ -38,13 +38,13 @@ def decode_put(body: bytes) -> Parsed:
     for number, point in enumerate(points, 1):
         try:
             if not isinstance(point, dict):
-                raise BadSample("a data point is an object")
+                raise BadSample("a data point must be an object")
             time_ns, value = time_of(_text(point, "timestamp")), value_of(_text(point, "value"))
             metric, tags = point.get("metric"), point.get("tags") or {}
             if not isinstance(metric, str) or not isinstance(tags, dict):
-                raise BadSample("a data point has a metric, and its tags are an object")
+                raise BadSample("a data point must have a metric, and its tags must be an object")
             if len(tags) > _MAX_TAGS:
-                raise BadSample(f"{len(tags)} tags are more than a series can have")
+                raise BadSample(f"{len(tags)} tags exceed the limit for a series")
             place = samples.place(target_of(metric, {name: _tag(tag) for name, tag in tags.items()}))
         except BadSample as error:
             samples.refused.add(number, msgspec.json.encode(point), str(error))
@@ -60,7 +60,7 @@ def _text(point: dict[str, Any], key: str) -> bytes:
     if isinstance(found, str):
         return found.encode()
     if found is None or isinstance(found, bool | dict | list):
-        raise BadSample(f"{key} is no number")
+        raise BadSample(f"{key} is not a number")
     return repr(found).encode()
 
 
@@ -69,5 +69,5 @@ def _tag(value: object) -> str:
     if value is None or isinstance(value, str):
         return value or ""
     if isinstance(value, dict | list):
-        raise BadSample("a tag has one value")
+        raise BadSample("a tag value cannot be an array or an object")
     return msgspec.json.encode(value).decode()

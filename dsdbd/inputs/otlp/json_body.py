@@ -167,7 +167,7 @@ def read_json(body: bytes) -> _Request:
             # Some senders use null for omitted fields, so remove the nulls and retry.
             return decoder.decode(msgspec.json.encode(_without_null(decode_json(body, object))))
     except RecursionError:
-        raise ValueError("it is nested too deeply") from None
+        raise ValueError("the JSON is nested too deeply") from None
 
 
 def _without_null(value: Any) -> Any:

@@ -40,8 +40,8 @@ class _Budget:
         self._left_bytes -= size_bytes
         if self._left_bytes < 0:
             raise BodyTooLarge(
-                f"nothing is stored: the attributes of all data points take more than {MAX_NEW_KEY_BYTES >> 20} MiB; "
-                "send fewer at once, or leave out long attributes of the resource"
+                f"nothing is stored: the attributes of all data points exceed {MAX_NEW_KEY_BYTES >> 20} MiB; send "
+                "smaller batches, or omit long resource attributes"
             )
 
 
@@ -85,7 +85,7 @@ def _add_points(rows: RowCollector, name: str, tags: dict[str, str], data: Any, 
         if point.flags & _NO_RECORDED_VALUE:
             continue
         if not point.time_unix_nano:
-            rows.refused.add(1, name.encode(), "a data point has no time")
+            rows.refused.add(1, name.encode(), "a data point has no timestamp")
             continue
         series = series_of(name, {**tags, **_texts(point.attributes)})
         try:
@@ -111,7 +111,7 @@ def _number(point: Any) -> float:
         if point.HasField(name):
             value = float(getattr(point, name))
             if math.isinf(value):
-                raise ValueError("the value is infinite, which no field can hold")
+                raise ValueError("the value is infinite and cannot be stored")
             return value
     return math.nan
 

@@ -28,8 +28,8 @@ class BadSeries(Exception):
 def too_many_labels() -> BodyTooLarge:
     """Return the error for a request whose new series exceed the per-request memory limit."""
     return BodyTooLarge(
-        f"nothing is stored: the labels of all series take more than {MAX_NEW_KEY_BYTES >> 20} MB; "
-        "send them in several requests"
+        f"nothing is stored: the labels of all series exceed {MAX_NEW_KEY_BYTES >> 20} MB; send them in several "
+        "requests"
     )
 
 
@@ -92,7 +92,7 @@ def target_of(labels: Iterable[tuple[bytes, bytes]], suffix: str = "", bound: st
         if plain is not None:
             return plain
     if sum(len(name) + len(value) for name, value in labels) > MAX_KEY_BYTES:
-        raise BadSeries(b"", f"its labels have more than {MAX_KEY_BYTES} bytes")
+        raise BadSeries(b"", f"the labels exceed {MAX_KEY_BYTES} bytes")
     tags = {name.decode(errors="replace"): value.decode(errors="replace") for name, value in labels}
     if suffix:
         tags[_NAME] = tags.get(_NAME, "") + suffix

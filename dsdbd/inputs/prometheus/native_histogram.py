@@ -55,7 +55,9 @@ def _buckets(histogram: Any) -> Iterator[tuple[float, float]]:
     """Yield the upper bound and the count of each bucket, in ascending order."""
     schema = histogram.schema
     if schema != _CUSTOM_BOUNDS and schema not in _SCHEMAS:
-        raise BadHistogram(f"its schema is {schema}; known are {_SCHEMAS[0]} to {_SCHEMAS[-1]} and {_CUSTOM_BOUNDS}")
+        raise BadHistogram(
+            f"its schema is {schema}, but only {_SCHEMAS[0]} to {_SCHEMAS[-1]} and {_CUSTOM_BOUNDS} are supported"
+        )
     negative = _counts(histogram.negative_spans, histogram.negative_deltas, histogram.negative_counts)
     positive = _counts(histogram.positive_spans, histogram.positive_deltas, histogram.positive_counts)
     if schema == _CUSTOM_BOUNDS:
@@ -93,9 +95,9 @@ def _counts(spans: Sequence[Any], deltas: Sequence[int], counts: Sequence[float]
     """Return the index and the count of each bucket. Raises BadHistogram."""
     values = list(accumulate(deltas)) if len(deltas) else list(counts)
     if len(values) > MAX_HISTOGRAM_BUCKETS:
-        raise BadHistogram(f"it has {len(values)} buckets; {MAX_HISTOGRAM_BUCKETS} are taken")
+        raise BadHistogram(f"it has {len(values)} buckets, but the limit is {MAX_HISTOGRAM_BUCKETS}")
     if sum(span.length for span in spans) != len(values):
-        raise BadHistogram("its spans and its buckets do not fit")
+        raise BadHistogram("its spans do not match its number of buckets")
     places: list[int] = []
     end = 0
     for span in spans:

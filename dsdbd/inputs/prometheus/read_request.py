@@ -76,7 +76,7 @@ def read_queries(body: bytes) -> list[Query]:
     try:
         request = messages.ReadRequest.FromString(body)
     except messages.DecodeError as error:
-        raise RequestError("the request body is no prometheus.ReadRequest in protobuf's format") from error
+        raise RequestError("the request body is not a valid protobuf prometheus.ReadRequest") from error
     queries = []
     for query in request.queries:
         if not query.matchers:

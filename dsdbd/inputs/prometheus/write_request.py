@@ -56,7 +56,9 @@ class RemoteWriteReader:
             try:
                 series = messages.TimeSeries.FromString(all_series[number])
             except messages.DecodeError:
-                reader.samples.refused.add(number + 1, all_series[number], "it is no series in protobuf's format")
+                reader.samples.refused.add(
+                    number + 1, all_series[number], "the series is not a valid protobuf TimeSeries"
+                )
                 continue
             reader.read(number, tuple([(one.name, one.value) for one in series.labels]), series)
         return reader.samples.write(plain)
@@ -73,7 +75,7 @@ class RemoteWriteReader:
             try:
                 texts = [symbols[place] for place in series.labels_refs]
             except IndexError:
-                reason = f"a label is beyond the {len(symbols)} symbols of the request"
+                reason = f"a label reference is out of range: the request has {len(symbols)} symbols"
                 reader.samples.refused.add(number + 1, b"", reason)
                 continue
             reader.read(number, tuple(zip(texts[::2], texts[1::2], strict=False)), series)
@@ -84,7 +86,7 @@ def _parsed(message: Any, body: bytes, name: str) -> Any:
     try:
         return message.FromString(body)
     except messages.DecodeError as error:
-        raise RequestError(f"the request body is no {name} in protobuf's format") from error
+        raise RequestError(f"the request body is not a valid protobuf {name}") from error
 
 
 class _SeriesReader:
