@@ -92,7 +92,7 @@ class RequestStats:
             values["authFail"] += status == 401
 
     def count_points(self, stored: int, *, dropped: int = 0, failed: int = 0) -> None:
-        """Count the points of a write: ``dropped`` beside others that were stored, ``failed`` as a whole."""
+        """Count a write's points as stored, ``dropped`` (in a partial write) or ``failed`` (with the whole write)."""
         values = self.values
         values["pointsWrittenOK"] += stored
         values["pointsWrittenDropped"] += dropped
