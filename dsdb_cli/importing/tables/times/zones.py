@@ -85,7 +85,7 @@ class LocalTimes:
         return int(offset.total_seconds()) * 10**9
 
     def _resolve(self, table: Iterable[Rows]) -> None:
-        """Decide, for each row in a repeated hour, which of the two occurrences it belongs to."""
+        """Assign each row in the hour that repeats after daylight saving time to one of its two occurrences."""
         repeated: dict[tuple[int, int], list[_Repeated]] = defaultdict(list)
         direction, nonexistent = 0, ""
         for rows in table:
