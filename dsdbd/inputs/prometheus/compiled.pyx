@@ -1,5 +1,5 @@
 # cython: language_level=3
-"""The compiled reader of remote write: ``request_reader.hpp`` reads the bytes, this module makes arrays of them."""
+"""The compiled remote write parser: ``request_reader.hpp`` parses the bytes, and this module builds the arrays."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.math cimport isfinite, isinf
@@ -45,16 +45,16 @@ cdef extern from "request_reader.hpp" namespace "remote_write" nogil:
 cdef int64_t _NS = 1_000_000
 cdef int64_t _MOST_MS = MAX_TIME_NS // _NS
 cdef size_t _MOST_PLAIN_BYTES = MAX_KEY_BYTES // 4
-"""Labels without escapes up to this size make a key that is short enough."""
+"""Labels up to this size always produce a series key within the key length limit."""
 cdef size_t _BRIEF_BYTES = 16 << 10
-"""Up to this size reading takes less time than another thread may hold the interpreter lock, once it is released."""
+"""Bodies up to this size are parsed with the GIL held, because reacquiring it could take longer than parsing."""
 cdef int64_t _ENTRY_BYTES = ENTRY_BYTES
 cdef size_t _SERIES_AT_ONCE = 10_000
-"""Then other threads may have the interpreter lock."""
+"""The GIL is released briefly after this many series, so that other threads can run."""
 
 
 cdef class _Generation:
-    """Keys and fields of series by the numbers of their labels; ``field_of``: the field of each metric."""
+    """One cache generation: series keys and fields by label set index. ``field_of`` maps metric names to fields."""
 
     cdef LabelTable numbers
     cdef list keys, fields
@@ -66,9 +66,9 @@ cdef class _Generation:
 
 
 cdef class RequestReader:
-    """Reads the plain series of a ``WriteRequest``, and remembers their labels as ``KnownSeries`` does.
+    """Parses the plain series of a ``WriteRequest``, and caches their labels as ``KnownSeries`` does.
 
-    Any thread may use it: the interpreter lock guards the memory of labels.
+    The class is thread-safe, because the GIL protects the cache.
     """
 
     cdef _Generation recent, older
@@ -80,11 +80,11 @@ cdef class RequestReader:
 
     @property
     def size_bytes(self):
-        """The estimated memory of the labels and keys."""
+        """The estimated memory usage of the cached labels and series keys."""
         return self.recent.size_bytes + self.older.size_bytes
 
     def read(self, bytes body):
-        """The samples of a body; None where it has to be read without this class. Raises BodyTooLarge."""
+        """Return the samples in a body, or None if the Python parser must handle it. Raises BodyTooLarge."""
         cdef string_view text = string_view(PyBytes_AS_STRING(body), PyBytes_GET_SIZE(body))
         cdef Request* request = new Request()
         cdef cbool is_read
@@ -153,7 +153,7 @@ cdef class RequestReader:
         )
 
     cdef int32_t _find(self, Series* series) except -2:
-        """The number of known labels in ``recent``; -1 for others."""
+        """Return the index of a cached label set in ``recent``, or -1 if it is not cached."""
         cdef int32_t number = self.recent.numbers.find(series.labels, series.hash)
         if number >= 0:
             return number
@@ -161,7 +161,7 @@ cdef class RequestReader:
         return -1 if number < 0 else self._remember(series, self.older.keys[number], self.older.fields[number])
 
     cdef int32_t _add(self, Series* series, int64_t* new_bytes) except -2:
-        """The number of new labels in ``recent``; -1 where no point can have them."""
+        """Cache a new label set and return its index in ``recent``, or -1 if it is not a valid series."""
         cdef string_view metric
         cdef string key_text
         if make_key(series.labels, _MOST_PLAIN_BYTES, metric, key_text):

@@ -1,4 +1,4 @@
-// Reads requests of Prometheus' remote write, and remembers series by the bytes of their labels.
+// Parses Prometheus remote write requests, and looks up series by the raw bytes of their labels.
 
 #pragma once
 
@@ -27,12 +27,12 @@ struct Field {
     const char* begin;
 };
 
-// The fields of a message of protobuf, one after another.
+// Iterates over the fields of a protobuf message.
 class Message {
 public:
     explicit Message(string_view text) : at_(text.data()), end_(text.data() + text.size()) {}
 
-    // False at the end, and where the bytes are no message or one with a group, which nobody sends.
+    // Reads the next field. Returns false at the end, or if the message is invalid or uses the obsolete group type.
     bool next(Field& field) {
         field.begin = at_;
         if (at_ == end_) return false;
@@ -82,8 +82,8 @@ struct Sample {
     double value = 0;
 };
 
-// ``samples``: how many of those of the request belong to it, the ones of earlier series first. ``is_plain``: it has
-// nothing but labels and such samples as points can have.
+// A series in a request. ``samples`` is its number of entries in ``Request::samples``, which is ordered by series.
+// ``is_plain`` is true if the series contains only labels and samples with valid timestamps.
 struct Series {
     string_view labels = "";
     uint64_t hash = 0;
@@ -96,7 +96,7 @@ public:
     std::vector<Series> series;
     std::vector<Sample> samples;
 
-    // False where the body has to be read in another way, or cannot be read.
+    // Parses a body. Returns false if it is invalid or requires the Python parser.
     bool read(string_view body, int64_t most_ms) {
         Message message(body);
         Field field;
@@ -121,7 +121,7 @@ private:
         while (message.next(field)) {
             if (field.number == 1) {
                 if (field.kind != BYTES) return false;
-                // The labels are known by their bytes, so nothing may stand between them.
+                // The labels' raw bytes are the cache key, so they must be contiguous.
                 if (!labels.empty() && field.begin != labels.data() + labels.size()) return false;
                 const char* begin = labels.empty() ? field.begin : labels.data();
                 labels = string_view(begin, message.at() - begin);
@@ -152,10 +152,10 @@ private:
     }
 };
 
-// The numbers of series, by the bytes of their labels.
+// A hash table that maps the raw bytes of a label set to a series index.
 class LabelTable {
 public:
-    // -1 for unknown labels.
+    // Returns the index of a label set, or -1 if it is not in the table.
     int32_t find(string_view labels, uint64_t hash) const {
         if (slots_.empty()) return -1;
         const size_t mask = slots_.size() - 1;
@@ -164,7 +164,7 @@ public:
         return -1;
     }
 
-    // The number of unknown labels, the next one.
+    // Adds a label set that is not in the table yet, and returns its new index.
     int32_t add(string_view labels, uint64_t hash) {
         if (labels_.size() * 2 >= slots_.size()) grow();
         labels_.emplace_back(labels);
@@ -195,8 +195,8 @@ private:
     }
 };
 
-// Makes the key of the series with these labels and finds the name of its metric in them; false where that takes more
-// than to escape blanks, commas and equals signs: known_series.py does it then.
+// Builds the series key for a label set and extracts its metric name. Returns false if that requires more than escaping
+// spaces, commas and equals signs; known_series.py handles such labels.
 inline bool make_key(string_view labels, size_t most_bytes, string_view& metric, std::string& key) {
     static const string_view escaped = ", =";
     if (labels.size() > most_bytes) return false;
