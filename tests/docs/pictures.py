@@ -60,7 +60,7 @@ def main() -> None:
             last.kill()
             page.resize(1200, 900)
             page.js("location.hash = '#cluster'")
-            page.wait_text("does not answer")
+            page.wait_text("is unreachable")
             time.sleep(6)  # so that every part of the view has been renewed
             _take(page, "cluster")
         finally:

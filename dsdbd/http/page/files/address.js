@@ -1,4 +1,4 @@
-/** The address of the page names the view and all that is seen in it: `#explore?db=telegraf&q=SELECT…`. */
+/** The URL fragment encodes the current view and its state, as in `#explore?db=telegraf&q=SELECT…`. */
 
 export function readAddress(hash = location.hash) {
   const [view, query = ""] = split(hash.replace(/^#/, ""));
@@ -10,20 +10,20 @@ function split(text) {
   return at < 0 ? [text] : [text.slice(0, at), text.slice(at + 1)];
 }
 
-/** The address of a view; empty parameters are left out. */
+/** Returns the URL fragment for a view, omitting empty parameters. */
 export function addressOf(view, params = {}) {
   const kept = Object.entries(params).filter(([, value]) => value !== "" && value !== null && value !== undefined);
   return `#${view}${kept.length ? `?${new URLSearchParams(kept)}` : ""}`;
 }
 
-/** Notes what is seen now, without showing the view again; `isStep`: the browser's back button returns to before it. */
+/** Records the current state in the URL without re-rendering. If `isStep` is true, adds a browser history entry. */
 export function noteAddress(view, params, isStep = false) {
   const address = addressOf(view, params);
   if (address === location.hash) return;
   history[isStep ? "pushState" : "replaceState"](null, "", address);
 }
 
-/** The address of the API: that of this page. */
+/** Returns the base URL of the API, which is also the base URL of the web UI. */
 export function apiAddress() {
   return new URL(".", location.href.split("#")[0]).href.replace(/\/$/, "");
 }

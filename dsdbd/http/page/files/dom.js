@@ -1,9 +1,9 @@
-/** Builds elements. Texts become text nodes, so that nothing that is stored can ever run. */
+/** Builds DOM elements. Strings become text nodes, so stored data can never be executed as code. */
 
 /**
- * An element: `h("button", {class: "primary", onclick: save}, "Save")`.
- * Properties whose names begin with "on" are listeners; true and false set and omit an attribute. Children are
- * elements, texts, numbers and lists of them; null, undefined and false stand for none.
+ * Creates an element, as in `h("button", {class: "primary", onclick: save}, "Save")`.
+ * Properties whose names start with "on" are event listeners; true sets an attribute and false omits it. Children can
+ * be elements, strings, numbers or arrays of these. Null, undefined and false are skipped.
  */
 export function h(tag, properties, ...children) {
   const element = document.createElement(tag);
@@ -27,7 +27,7 @@ function nodes(children) {
   return children.flat(Infinity).filter((child) => child !== null && child !== undefined && child !== false);
 }
 
-/** A button that copies the text of `read()`, and says so. */
+/** Returns a button that copies the result of `read()` to the clipboard and shows a confirmation. */
 export function copyButton(read, label = "Copy") {
   const button = h("button", {type: "button", class: "quiet", onclick: async () => {
     const done = await copy(read());
@@ -43,7 +43,7 @@ async function copy(text) {
       await navigator.clipboard.writeText(text);
       return true;
     } catch {
-      // Browsers give the clipboard to pages on localhost and over TLS only; elsewhere the selection does it.
+      // The clipboard API works only on localhost and over TLS. Fall back to copying a selection.
     }
   }
   const area = h("textarea", {value: text, class: "offscreen", readonly: true});
@@ -54,17 +54,17 @@ async function copy(text) {
   return done;
 }
 
-/** A text to copy, with its button. */
+/** Returns a preformatted snippet with a copy button. */
 export function snippet(text, label) {
   return h("div", {class: "snippet"}, h("pre", {tabindex: "0", "aria-label": label}, text), copyButton(() => text));
 }
 
-/** A message about something that went wrong, or that deserves attention (`kind`: "error", "warning" or "info"). */
+/** Returns a message box. `kind` is "error", "warning" or "info". */
 export function notice(kind, ...content) {
   return h("div", {class: `notice ${kind}`, role: kind === "error" ? "alert" : "status"}, ...content);
 }
 
-/** A bar that is filled to `part` (0 to 1); `text` says it in words; `isFull`: too much of it is used. */
+/** Returns a bar filled to the fraction `part` (0 to 1), labelled `text`. `isFull` highlights excessive usage. */
 export function bar(part, text, isFull = false) {
   const inner = h("span");
   inner.style.width = `${Math.min(Math.max(part, 0), 1) * 100}%`;

@@ -1,10 +1,10 @@
-/** Numbers, sizes, durations and times as people read them. */
+/** Formats numbers, sizes, durations and timestamps for display. */
 
 const BINARY = ["B", "KB", "MB", "GB", "TB", "PB"];
 const SHORT = [[1e12, "T"], [1e9, "G"], [1e6, "M"], [1e3, "k"]];
 const SPANS = [[31_536_000, "y"], [86_400, "d"], [3600, "h"], [60, "min"], [1, "s"]];
 
-/** A number with at most `digits` significant digits, and a letter for thousands: 12.3k. */
+/** Formats a number with at most `digits` significant digits and an SI suffix, such as 12.3k. */
 export function shortNumber(value, digits = 3) {
   if (value === null || value === undefined || !Number.isFinite(value)) return "–";
   const size = Math.abs(value);
@@ -18,7 +18,7 @@ function trimmed(value, digits) {
   return String(Number(value.toPrecision(Math.max(digits, Math.trunc(Math.abs(value)).toString().length))));
 }
 
-/** A number in full, with thousands separated: 1,234,567.8. */
+/** Formats a number in full with thousands separators, such as 1,234,567.8. */
 export function wholeNumber(value) {
   return typeof value === "number" ? value.toLocaleString("en-US", {maximumFractionDigits: 6}) : String(value ?? "–");
 }
@@ -33,7 +33,7 @@ export function bytes(value) {
   return `${value < 9.95 && unit ? value.toFixed(1) : Math.round(value)} ${BINARY[unit]}`;
 }
 
-/** A duration in its two greatest units: "3 d 4 h", "250 ms". */
+/** Formats a duration using its two largest units, such as "3 d 4 h" or "250 ms". */
 export function duration(seconds) {
   if (seconds === null || seconds === undefined) return "–";
   if (seconds < 1) return seconds >= 0.001 || seconds === 0 ? `${Math.round(seconds * 1000)} ms` : "<1 ms";
@@ -50,7 +50,7 @@ export function duration(seconds) {
   return parts.join(" ");
 }
 
-/** A time in the browser's time zone: 2026-12-24 13:05:07.250; milliseconds only where there are any. */
+/** Formats a timestamp in the browser's time zone, such as 2026-12-24 13:05:07.250. Zero milliseconds are omitted. */
 export function timeText(ms) {
   const date = new Date(ms);
   if (Number.isNaN(date.getTime())) return String(ms);
@@ -60,7 +60,7 @@ export function timeText(ms) {
   return `${day} ${time}${date.getMilliseconds() ? `.${part(date.getMilliseconds(), 3)}` : ""}`;
 }
 
-/** "1 node", "3 nodes". */
+/** Formats a count with a singular or plural noun, such as "1 node" or "3 nodes". */
 export function counted(count, noun, plural = `${noun}s`) {
   return `${wholeNumber(count)} ${count === 1 ? noun : plural}`;
 }

@@ -1,22 +1,22 @@
-/** Asks for name and password where the cluster does, and keeps them while the tab is open. */
+/** Prompts for credentials if authentication is enabled, and stores them until the tab is closed. */
 
 import {h, notice, put} from "./dom.js";
 
 const KEY = "dsdb.login";
 let asking = null;
 
-/** The Authorization header of the person who logged in; empty for none. */
+/** Returns the Authorization header for the logged-in user, or an empty string. */
 export function authorization() {
   return sessionStorage.getItem(KEY) ?? "";
 }
 
-/** The name of that person; empty for none. */
+/** Returns the name of the logged-in user, or an empty string. */
 export function userName() {
   const login = authorization().replace("Basic ", "");
   return login ? new TextDecoder().decode(Uint8Array.from(atob(login), (char) => char.charCodeAt(0))).split(":")[0] : "";
 }
 
-/** Logs a person in. */
+/** Stores the credentials for this tab, and dispatches a "login" event. */
 export function keepLogin(name, password) {
   const login = new TextEncoder().encode(`${name}:${password}`);
   sessionStorage.setItem(KEY, `Basic ${btoa(String.fromCharCode(...login))}`);
@@ -28,7 +28,7 @@ export function logOut() {
   location.reload();
 }
 
-/** Opens the form, once for all requests that wait for it; `reason` says why a login did not count. */
+/** Opens one login dialog for all waiting requests. `reason` explains why the previous login failed. */
 export function askLogin(reason, signal) {
   asking ??= open(reason).finally(() => { asking = null; });
   if (!signal) return asking;
@@ -53,7 +53,7 @@ function open(reason) {
       h("label", {}, "User", name),
       h("label", {}, "Password", password),
       h("button", {class: "primary"}, "Log in"),
-      h("p", {class: "hint"}, "The users of this database. The page may do what the user may do.")));
+      h("p", {class: "hint"}, "Log in as a database user. The web UI has that user's privileges.")));
     dialog.addEventListener("cancel", (event) => event.preventDefault());
     document.body.append(dialog);
     dialog.showModal();

@@ -1,4 +1,4 @@
-/** Shows the view that the address names, and the state of the node above it. */
+/** Shows the view that the URL selects, and the node's health in the header. */
 
 import {readAddress} from "./address.js";
 import {h, notice, put} from "./dom.js";
@@ -29,7 +29,7 @@ async function show() {
   document.title = `${known?.title ?? "Not found"} · DSDB`;
   root.className = `view-${known ? view || "start" : "none"}`;
   if (!known) {
-    put(root, notice("error", `There is no view "${view}". Choose one above.`));
+    put(root, notice("error", `Unknown view "${view}". Choose a view above.`));
     return;
   }
   try {
@@ -39,7 +39,7 @@ async function show() {
     await fill(root, params, signal);
   } catch (error) {
     if (signal.aborted || error.name === "AbortError") return;
-    put(root, notice("error", error.message, " ", h("button", {type: "button", onclick: show}, "Try again")));
+    put(root, notice("error", error.message, " ", h("button", {type: "button", onclick: show}, "Retry")));
   }
 }
 
@@ -49,7 +49,7 @@ async function showNode() {
   try {
     health = await getHealth();
   } catch {
-    health = {status: "fail", message: "this node does not answer"};
+    health = {status: "fail", message: "this node is unreachable"};
   }
   const words = {pass: "ready", warn: "needs attention", fail: "not working"};
   const user = userName();
@@ -61,7 +61,7 @@ async function showNode() {
 }
 
 addEventListener("unhandledrejection", (event) => {
-  // Requests of a view that was left have nobody to tell.
+  // Ignore requests that were aborted because the user left their view.
   if (event.reason?.name === "AbortError") event.preventDefault();
   else if (event.reason instanceof ServerError) {
     event.preventDefault();
@@ -69,7 +69,7 @@ addEventListener("unhandledrejection", (event) => {
   }
 });
 addEventListener("hashchange", () => {
-  // Those who hear the page go on at the new view.
+  // Move the focus, so that screen readers continue at the new view.
   root.focus();
   show();
 });

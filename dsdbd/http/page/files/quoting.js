@@ -1,16 +1,16 @@
-/** Writes names and texts into InfluxQL and commands. Pure. */
+/** Quotes identifiers and strings for InfluxQL and shell commands. Has no side effects. */
 
-/** A name in double quotes. */
+/** Returns a double-quoted InfluxQL identifier. */
 export function identifier(name) {
   return `"${escaped(name).replaceAll('"', '\\"')}"`;
 }
 
-/** A text in single quotes. */
+/** Returns a single-quoted InfluxQL string literal. */
 export function literal(text) {
   return `'${escaped(text).replaceAll("'", "\\'")}'`;
 }
 
-/** A word for a shell: in quotes unless it is plain. */
+/** Returns a shell argument, quoted if it contains special characters. */
 export function shellWord(text) {
   return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

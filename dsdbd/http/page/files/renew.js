@@ -1,16 +1,16 @@
-/** Brings what is seen up to date in place, so that focus, selection, scroll position and open details stay. */
+/** Updates the DOM in place, preserving the focus, selection, scroll position and open details elements. */
 
 import {put} from "./dom.js";
 
 /**
- * Makes the content of `element` equal to `children`. An element that is there already is changed instead of replaced
- * and keeps its first listeners, so a listener must not use a value that changes. Elements with the attribute `data-key`
- * are found by it, others by their place.
+ * Updates the content of `element` to match `children`. Existing elements are modified rather than replaced and keep
+ * their original listeners, so a listener must not capture a value that changes. Elements are matched by their
+ * `data-key` attribute if they have one, and otherwise by position.
  */
 export function renew(element, ...children) {
   const focused = document.activeElement;
   renewChildren(element, put(document.createElement("div"), ...children));
-  // An element that had to move has lost the focus.
+  // Restore the focus, which an element loses when it is moved.
   if (focused !== document.activeElement && element.contains(focused)) focused.focus({preventScroll: true});
 }
 
@@ -56,12 +56,12 @@ function renewNode(old, wanted) {
     if (name !== "style" && old.getAttribute(name) !== value) old.setAttribute(name, value);
   }
   for (const {name} of [...old.attributes]) {
-    // People open details; data attributes are names, which nobody takes back.
+    // Keep `open`, which the user controls, and data attributes, which identify the element.
     if (!wanted.hasAttribute(name) && name !== "open" && name !== "style" && !name.startsWith("data-")) {
       old.removeAttribute(name);
     }
   }
-  // The content security policy forbids the attribute "style", not its object.
+  // The content security policy forbids the "style" attribute, but not the `style` property.
   if (old.style && old.style.cssText !== wanted.style.cssText) old.style.cssText = wanted.style.cssText;
   renewChildren(old, wanted);
 }

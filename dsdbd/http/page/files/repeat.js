@@ -1,8 +1,8 @@
-/** Work that goes on while a user looks. */
+/** Runs periodic work while the page is visible. */
 
 /**
- * Calls `work` now, and again `seconds` after each end, until `signal` is aborted. It pauses while the page is hidden:
- * a forgotten tab costs the node nothing. Returns a function that calls `work` at once.
+ * Calls `work` now, and again `seconds` after each call finishes, until `signal` is aborted. Polling is suspended while
+ * the page is hidden, so a forgotten tab adds no load. Returns a function that calls `work` immediately.
  */
 export function repeat(signal, seconds, work) {
   let timer = 0;
@@ -24,7 +24,7 @@ export function repeat(signal, seconds, work) {
   return run;
 }
 
-/** A controller for a part of the work that `signal` ends: it ends that part alone, too. */
+/** Returns a child AbortController that is aborted with `signal` and can also be aborted on its own. */
 export function partOf(signal) {
   const part = new AbortController();
   if (signal.aborted) part.abort(signal.reason);

@@ -1,11 +1,11 @@
-/** Requests to the node that served the page, with the API that every client has. */
+/** Sends requests to the node that served the web UI, using only the public API. */
 
 import {askLogin, authorization, userName} from "./login.js";
 import {identifier} from "./quoting.js";
 
 const MAY_READ = ["READ", "ALL PRIVILEGES"];
 
-/** An answer that is no success. `status` 0: the node did not answer. `code` names the kind of the error. */
+/** A failed request. `status` is 0 if the node is unreachable, and `code` is DSDB's error code. */
 export class ServerError extends Error {
   constructor(status, message, code = "") {
     super(message);
@@ -16,7 +16,7 @@ export class ServerError extends Error {
 
 const BIG_NUMBER = /"(?:[^"\\]|\\.)*"|(?<![\d.])-?\d{16,}(?![\d.eE])/g;
 
-/** Parses JSON; integers that JavaScript cannot hold become texts, so that they are shown as they are stored. */
+/** Parses JSON, converting integers that JavaScript cannot represent to strings so that they are displayed exactly. */
 export function parseExact(text) {
   const exact = /\d{16}/.test(text)
     ? text.replace(BIG_NUMBER, (part) => part[0] === '"' || Number.isSafeInteger(Number(part)) ? part : `"${part}"`)
@@ -24,13 +24,13 @@ export function parseExact(text) {
   return JSON.parse(exact);
 }
 
-/** Sends a request, asks for a login where the cluster does, and returns the response. Throws ServerError. */
+/** Sends a request and returns the response, prompting for a login if necessary. Throws ServerError. */
 export async function send(path, options = {}) {
   for (;;) {
     const login = authorization();
     let response;
     try {
-      // Without "omit" the browser would open a window of its own for the password.
+      // Without "omit", the browser would show its own password dialog.
       response = await fetch(path, {
         ...options, credentials: "omit",
         // X-DSDB-Page identifies the node's own page, even behind a proxy that rewrites the Host header.
@@ -39,7 +39,7 @@ export async function send(path, options = {}) {
     } catch (error) {
       if (error.name === "AbortError") throw error;
       document.dispatchEvent(new Event("unreachable"));
-      throw new ServerError(0, "This node does not answer. The page goes on as soon as it does.");
+      throw new ServerError(0, "This node is unreachable. The page will reconnect automatically.");
     }
     if (response.status !== 401) {
       if (response.ok) return response;
@@ -54,7 +54,7 @@ async function reason(response) {
   try {
     return JSON.parse(text).error || text;
   } catch {
-    return text.trim() || `the node answered ${response.status}`;
+    return text.trim() || `the node responded with status ${response.status}`;
   }
 }
 
@@ -67,18 +67,20 @@ export async function postJson(path, value, signal) {
   return parseExact(await (await send(path, {method: "POST", body: JSON.stringify(value), headers, signal})).text());
 }
 
-/** Sends statements to `/query`; returns the response. `options`: further parameters of the route, `accept`, `signal`. */
+/**
+ * Sends statements to `/query` and returns the response. The options are `accept`, `signal` and any query parameters.
+ */
 export function sendQuery(text, {signal, accept = "application/json", ...params} = {}) {
   const body = new URLSearchParams({q: text, ...params});
   return send("query", {method: "POST", body, headers: {Accept: accept}, signal});
 }
 
-/** The results of statements, one for each; one that failed has its `error`. */
+/** Returns one result per statement. The result of a failed statement has an `error` property. */
 export async function resultsOf(text, options) {
   return parseExact(await (await sendQuery(text, options)).text()).results;
 }
 
-/** The same. Throws ServerError for the first statement that failed. */
+/** Returns one result per statement. Throws ServerError for the first statement that failed. */
 export async function query(text, options) {
   const results = await resultsOf(text, options);
   const failed = results.find((result) => result.error);
@@ -86,25 +88,25 @@ export async function query(text, options) {
   return results;
 }
 
-/** The rows of a statement as objects. Throws ServerError. */
+/** Runs a statement and returns its rows as objects. Throws ServerError. */
 export async function rows(text, options) {
   return rowsOf((await query(text, options))[0]);
 }
 
-/** The rows of a result as objects: `{...tags, column: value}`, with `series` for the name of their series. */
+/** Returns the rows of a result as objects of the form `{series: name, ...tags, column: value}`. */
 export function rowsOf(result) {
   return (result.series ?? []).flatMap((series) => (series.values ?? []).map((values) => ({
     series: series.name, ...series.tags, ...Object.fromEntries(series.columns.map((name, at) => [name, values[at]])),
   })));
 }
 
-/** The databases that the person who logged in may read, if that is no administrator. */
+/** Returns the databases that the logged-in user may read. Not applicable to administrators. */
 export async function readableDatabases(signal) {
   const grants = await rows(`SHOW GRANTS FOR ${identifier(userName())}`, {signal});
   return grants.filter(({privilege}) => MAY_READ.includes(privilege)).map(({database}) => database);
 }
 
-/** What the node says of its own health, which everybody may ask for; also that it fails is an answer. */
+/** Returns the node's /health document, which needs no login. A failing status is returned, not thrown. */
 export async function getHealth(signal) {
   return (await fetch("health", {credentials: "omit", signal})).json();
 }

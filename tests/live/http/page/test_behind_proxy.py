@@ -19,7 +19,7 @@ def test_the_page_can_make_changes_and_other_sites_cannot(cluster: Cluster, page
     node = cluster.add().start()
     with nginx(tmp_path, bare_nginx(node)) as proxy:
         page.open(f"http://{LOOPBACK_NAME}:{proxy.http_port}/#explore?q=CREATE+DATABASE+made")
-        page.wait_text("This query changes something")
+        page.wait_text("This query makes changes")
         page.click_text("Run")
         wait_until(lambda: ["made"] in node.rows("SHOW DATABASES"), "the database is created")
 

@@ -20,38 +20,38 @@ def test_a_node_dies_comes_back_and_is_drained(cluster: Cluster, page: Page) -> 
     number = next(row["data_id"] for row in first.status()["nodes"] if row["tcp_addr"] == third.address)
 
     page.open(first.url("/") + "#cluster")
-    page.wait_text("All 3 nodes are up and every shard has its copies.")
+    page.wait_text("All 3 nodes are up and every shard is fully replicated.")
     page.wait_text("zone cellar")
     page.click_text("home · all_time", ".fold .name")
     page.wait_text("shards 1, 2, 3")
 
     third.kill()
-    page.wait_text(f"{third.address} does not answer")
+    page.wait_text(f"{third.address} is unreachable")
     page.wait_text(f"dsdb node replace {number} NEW")
-    page.wait_text("2 of 3 shards have fewer copies than they should.")
+    page.wait_text("2 of 3 shards are under-replicated.")
     assert page.js("document.querySelectorAll('.shards .copy.down[data-key]').length") == 2, (
         "of the policy and its group"
     )
     assert "shards 1, 2, 3" in page.text(), "what was open stays open"
 
     third.start()
-    page.wait_text("All 3 nodes are up and every shard has its copies.")
+    page.wait_text("All 3 nodes are up and every shard is fully replicated.")
     page.until("!document.querySelector('.shards .copy.down[data-key]')", "no copy is missing")
 
     for field, value in (("op", "drain"), ("node", str(number))):
         page.choose(f"#order-{field}", value)
-    page.click_text("See what it would do")
-    page.wait_text("2 copies would move")
-    page.click_text("Do it")
+    page.click_text("Preview")
+    page.wait_text("2 replicas would move")
+    page.click_text("Apply")
     page.wait_text(f"Drain a node: node {number} ({third.address})")
     page.until("document.querySelector('.run').innerText.includes('Done.')", "the drain is done")
     assert all(str(number) not in row[-1].split(",") for row in first.rows("SHOW SHARDS"))
-    page.wait_text("takes no new shards")
+    page.wait_text("receives no new shards")
 
     page.choose("#order-op", "pause")
     page.choose("#order-time", "4h")
-    page.click_text("See what it would do")
-    page.click_text("Do it")
+    page.click_text("Preview")
+    page.click_text("Apply")
     page.wait_text("paused for another 3 h 5")
     third.kill()
     page.wait_text("2 of 3 nodes are up, 1 paused.")
@@ -60,10 +60,10 @@ def test_a_node_dies_comes_back_and_is_drained(cluster: Cluster, page: Page) -> 
     third.start()
 
     first.stop()
-    page.wait_text("This node does not answer.")
+    page.wait_text("This node is unreachable.")
     first.start()
-    page.until("!document.body.innerText.includes('This node does not answer.')", "the page goes on")
-    page.wait_text("All 3 nodes are up and every shard has its copies.")
+    page.until("!document.body.innerText.includes('This node is unreachable.')", "the page goes on")
+    page.wait_text("All 3 nodes are up and every shard is fully replicated.")
 
 
 def test_only_administrators_see_the_cluster(cluster: Cluster, page: Page) -> None:
@@ -76,4 +76,4 @@ def test_only_administrators_see_the_cluster(cluster: Cluster, page: Page) -> No
     page.click("input[name=password]")
     page.write("g")
     page.press("Enter")
-    page.wait_text("The state of the cluster is for administrators, and guest is none.")
+    page.wait_text("Only administrators can view the cluster status. Log out guest and")

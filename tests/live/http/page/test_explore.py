@@ -75,10 +75,10 @@ def test_a_query_is_typed_with_completion_and_its_address_shows_the_same_elsewhe
     page.open("about:blank")
     page.open(address)
     page.wait_text("name,tags,time,one")
-    page.click_text("The same with curl")
+    page.click_text("Run with curl")
     page.wait_text("--data-urlencode db=data")
     page.choose(".range label:last-child select", "5")
-    page.click_text("What was read")
+    page.click_text("Query plan")
     page.wait_text("shards")
 
 
@@ -99,13 +99,13 @@ def test_csv_escapes_formulas(daemon: Daemon, page: Page) -> None:
     page.wait_text("m,,1,'=1+1,-1.5")
     page.js("URL.createObjectURL = (blob) => { blob.text().then((text) => window.saved = text); return '#'; }; 0")
     page.js("HTMLAnchorElement.prototype.click = () => {}; 0")
-    page.click_text("Save all as a file")
+    page.click_text("Download CSV")
     page.until("""window.saved?.includes("m,,1,'=1+1,-1.5")""", "the saved file is escaped")
 
 
 def test_ten_thousand_measurements_are_found_while_typing(daemon: Daemon, page: Page) -> None:
     page.open(daemon.url("/#explore?db=many"))
-    page.wait_text("The first 200. Type to find others.")
+    page.wait_text("Showing the first 200. Type to search.")
     page.press("/")
     page.write("IT 4711")
     page.until("document.querySelectorAll('.tree .content button').length === 1", "a single measurement")
@@ -140,7 +140,7 @@ def test_old_points_are_found_and_integers_are_exact(daemon: Daemon, page: Page)
     page.open(daemon.url("/#explore?db=data"))
     page.click_text("old")
     page.wait_text("No points in this time range")
-    page.click_text("Go there")
+    page.click_text("Show it")
     page.wait_text("1 point")
     page.open(daemon.url("/#explore?db=data&as=table&q=select+whole+from+counter"))
     page.wait_text("9007199254740993")
@@ -153,9 +153,9 @@ def test_a_wrong_query_is_answered_with_its_error(daemon: Daemon, page: Page) ->
 
 def test_an_address_changes_nothing_until_a_user_presses_run(daemon: Daemon, page: Page) -> None:
     page.open(daemon.url("/#explore?q=CREATE+DATABASE+made"))
-    page.wait_text("This query changes something")
+    page.wait_text("This query makes changes")
     assert ["made"] not in daemon.rows("SHOW DATABASES")
     page.click_text("Run")
     page.until("[...document.querySelectorAll('.tree button')].some(one => one.innerText === 'made')", "the database")
     page.click_text("CSV")
-    page.wait_text("This query changes something")
+    page.wait_text("This query makes changes")

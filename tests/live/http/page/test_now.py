@@ -33,7 +33,7 @@ def test_a_slow_query_is_seen_copied_and_ended(cluster: Cluster, page: Page) -> 
     before = page.js("document.querySelector('.queries td').innerText")
     page.until(f"document.querySelector('.queries td').innerText !== {before!r}", "the page is renewed")
     assert page.js("getSelection().toString()").startswith("SELECT holt_winters(")
-    page.click_text("End")
+    page.click_text("Kill")
     wait_until(lambda: len(node.rows("SHOW QUERIES")) == 1, "the query has ended")
     page.until("document.querySelector('.queries td').innerText === 'ended'", "the page says so, and keeps the text")
     assert page.js("document.title") != "run"
@@ -42,12 +42,12 @@ def test_a_slow_query_is_seen_copied_and_ended(cluster: Cluster, page: Page) -> 
 def test_figures_that_are_stored_after_a_restart_show_up(cluster: Cluster, page: Page) -> None:
     node = cluster.add(settings={"monitor": ['store-interval = "1s"']}, monitored=False).start()
     page.open(node.url("/#now"))
-    page.wait_text("No node has stored figures in this time.")
+    page.wait_text("No statistics in this time range.")
     node.stop()
-    page.wait_text("This node does not answer.")
+    page.wait_text("This node is unreachable.")
     node.monitored = True
     node.start()
-    page.until("!document.body.innerText.includes('This node does not answer.')", "the page goes on")
+    page.until("!document.body.innerText.includes('This node is unreachable.')", "the page goes on")
     page.until(f"/{node.address}\\s*\\d+ MB/.test(document.body.innerText)", "the curve of the node's memory is there")
     page.click_text("15 min")
     page.until("location.hash === '#now?last=15m'", "the address has the range")

@@ -1,4 +1,4 @@
-/** A chart of curves over time: a legend that tells values, and a range that is chosen with mouse, finger or keys. */
+/** A time series line chart with a legend that shows values, and range selection by mouse, touch or keyboard. */
 
 import {h} from "../dom.js";
 import {timeText, wholeNumber} from "../format.js";
@@ -11,16 +11,17 @@ const NEAR_PX = 25;
 const SPOKEN_CURVES = 10;
 
 /**
- * A chart with the given name. `height` in pixels; `format` makes the texts of values; `hasZero` keeps 0 in the picture;
- * `onRange(from, to)` is called when a person chooses a range, in milliseconds. Returns `{element, draw(curves, range)}`.
+ * Creates a chart, and returns `{element, draw(curves, range)}`.
+ * `height` is in pixels, `format` formats values, and `hasZero` makes the y-axis include 0. `onRange(from, to)` is
+ * called with times in milliseconds when the user selects a range.
  */
 export function makeChart(name, {height = 320, format, hasZero = false, onRange, signal} = {}) {
   const tell = format ?? wholeNumber;
-  // What follows the mouse has a layer of its own: to draw many curves again takes too long.
+  // The cursor is drawn on a separate layer, because redrawing many lines is too slow.
   const [picture, overlay] = [h("canvas", {}), h("canvas", {class: "overlay"})];
   const spoken = h("p", {class: "offscreen", "aria-live": "polite"});
   const frame = h("div", {
-    class: "frame", tabindex: "0", role: "group", "aria-label": `${name}: chart. Left and right read values` +
+    class: "frame", tabindex: "0", role: "group", "aria-label": `${name}: chart. Left and right arrows read values` +
       `${onRange ? ", plus and minus change the range" : ""}.`,
   }, picture, overlay);
   const hidden = new Set();
@@ -76,13 +77,13 @@ export function makeChart(name, {height = 320, format, hasZero = false, onRange,
     });
   }
 
-  /** The point of a curve at the cursor, else its last one with a value. */
+  /** Returns the point of a line at the cursor or, without a cursor, its last non-null point. */
   function pointAtCursor({name: curve, times, values}) {
     const at = cursor === null ? values.findLastIndex((value) => value !== null) : nearest(times, cursor);
     return {name: curve, time: times[at], value: values[at] ?? null};
   }
 
-  /** The name of the curve at the mouse; empty if none is near. */
+  /** Returns the name of the line under the pointer, or an empty string if no line is near. */
   function nearCurve(points) {
     if (cursor === null || cursorY === null) return "";
     const distances = points.map(({name: curve, value}) =>
@@ -107,7 +108,7 @@ export function makeChart(name, {height = 320, format, hasZero = false, onRange,
     drag: (from) => { dragFrom = from; },
     speak() {
       const values = curves.map(pointAtCursor).filter((point) => !hidden.has(point.name)).slice(0, SPOKEN_CURVES)
-        .map((point) => `${point.name} ${point.value === null ? "nothing" : tell(point.value)}`);
+        .map((point) => `${point.name} ${point.value === null ? "no value" : tell(point.value)}`);
       spoken.textContent = `${timeText(Math.round(cursor))}: ${values.join(", ")}`;
     },
   }, onRange);
@@ -122,19 +123,19 @@ export function makeChart(name, {height = 320, format, hasZero = false, onRange,
 
   return {
     element,
-    /** Shows other curves; `wanted` is the range to show, that of the curves if null. */
+    /** Replaces the chart's lines. `wanted` is the time range to show, or null to fit the data. */
     draw(next, wanted = null) {
       const isSame = next.length === curves.length && next.every((curve, at) => curve.name === curves[at].name);
       curves = next;
       range = wanted;
-      // Entries that stay keep the focus.
+      // Rebuild the legend only if the lines have changed, so that it keeps the focus.
       if (!isSame) legend.make(curves);
       paint();
     },
   };
 }
 
-/** The function, carried out before the next picture however often it was called. */
+/** Wraps `work` so that it runs once before the next frame, however often it is called. */
 function onceAFrame(work) {
   let isDue = false;
   return () => {
@@ -147,7 +148,7 @@ function onceAFrame(work) {
   };
 }
 
-/** The context of an empty canvas of this size; null while it cannot be seen. */
+/** Resizes and clears a canvas, and returns its context, or null if the canvas is not visible. */
 function clear(canvas, width, height) {
   if (!width) return null;
   const ratio = devicePixelRatio || 1;

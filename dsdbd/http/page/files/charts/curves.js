@@ -1,6 +1,9 @@
-/** Makes curves of query results. A curve is `{name, times, values}`: milliseconds in order, numbers or null. Pure. */
+/**
+ * Converts query results to chart lines ("curves") of the form `{name, times, values}`. Times are in ascending
+ * milliseconds, and values are numbers or null. Has no side effects.
+ */
 
-/** The curves of all numeric columns of results that were asked for with `epoch=ms`. */
+/** Returns a line for each numeric column of results that were requested with `epoch=ms`. */
 export function curvesOf(results) {
   const all = results.flatMap((result) => result.series ?? []);
   const measurements = new Set(all.map((series) => series.name));
@@ -8,7 +11,7 @@ export function curvesOf(results) {
   return all.flatMap((series) => curvesOfSeries(series, measurements.size > 1, all.length > 1 ? differing : null));
 }
 
-/** `differing` are the tags that tell curves apart; null for all. */
+/** Returns the lines of one series. `differing` lists the tags to include in their names, or is null for all tags. */
 function curvesOfSeries(series, isNamed, differing) {
   const at = series.columns.indexOf("time");
   const rows = series.values ?? [];
@@ -32,7 +35,7 @@ function isNumeric(rows, number) {
   return known !== undefined && ["number", "boolean"].includes(typeof known[number]);
 }
 
-/** Where `time` stands in the sorted `times`: the index of the nearest one. */
+/** Returns the index of the entry in the sorted array `times` that is closest to `time`. */
 export function nearest(times, time) {
   let low = 0;
   let high = times.length - 1;
@@ -44,7 +47,7 @@ export function nearest(times, time) {
   return low > 0 && time - times[low - 1] < times[low] - time ? low - 1 : low;
 }
 
-/** The first and the last time of curves; null without points. */
+/** Returns the earliest and latest timestamps of the lines, or null if they have no points. */
 export function timeExtent(curves) {
   const known = curves.filter((curve) => curve.times.length);
   if (!known.length) return null;
@@ -52,8 +55,8 @@ export function timeExtent(curves) {
 }
 
 /**
- * The least and the greatest value between two times, with room around them; 0 is kept in the picture if it is near, or
- * always where `hasZero`.
+ * Returns the minimum and maximum values in a time range, with padding. The result includes 0 if the values are close
+ * to it or if `hasZero` is true.
  */
 export function valueExtent(curves, [from, to], hasZero = false) {
   let least = Infinity;

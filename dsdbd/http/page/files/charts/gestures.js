@@ -1,11 +1,12 @@
-/** Reads mouse, finger and keys on a chart. */
+/** Handles mouse, touch and keyboard input on a chart. */
 
 const MIN_DRAG_PX = 5;
 const KEY_STEP = 1 / 100;
 
 /**
- * `chart` has `scale()` (null before the first picture), `cursor()` (a time or null), `move(time, y)`, `drag(from)`,
- * and `speak()`, which says the values at the cursor. `onRange(from, to)` may be missing.
+ * Attaches the input handlers. `chart` provides `scale()` (null before the first paint), `cursor()` (a time or null),
+ * `move(time, y)`, `drag(from)` and `speak()`, which announces the values at the cursor to screen readers.
+ * `onRange(from, to)` is optional.
  */
 export function readGestures(frame, chart, onRange) {
   let dragFrom = null;

@@ -1,10 +1,13 @@
-/** The names and values of the curves of a chart, which also hide and emphasize them. */
+/** The chart legend, which shows the name and value of each line and lets the user hide or highlight it. */
 
 import {h, put} from "../dom.js";
 import {timeText} from "../format.js";
 import {colorOf} from "./painter.js";
 
-/** `tell` makes the text of a value; `onToggle(name)` and `onEmphasize(name)` are called when a person chooses a curve. */
+/**
+ * Creates the legend. `tell` formats a value. `onToggle(name)` is called on click, and `onEmphasize(name)` on hover or
+ * focus.
+ */
 export function makeLegend(tell, onToggle, onEmphasize) {
   const when = h("p", {class: "when"});
   const list = h("ul", {});
@@ -21,9 +24,9 @@ export function makeLegend(tell, onToggle, onEmphasize) {
 
   return {
     element: h("div", {class: "legend"}, when, list),
-    /** Makes the entries of other curves. */
+    /** Rebuilds the entries for a new set of lines. */
     make: (curves) => put(list, curves.map(entry)),
-    /** Tells the values of a time, or the last ones if it is null, and which curve is `near`. */
+    /** Shows the values at `time`, or the latest values if it is null, and highlights the line named `near`. */
     tell(time, values, hidden, near) {
       when.textContent = time === null ? "" : [timeText(Math.round(time)), near].filter(Boolean).join(" · ");
       values.forEach(({name, value}, number) => {

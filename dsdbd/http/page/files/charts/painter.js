@@ -1,4 +1,4 @@
-/** Draws axes and curves on a canvas. */
+/** Draws axes and lines on a canvas. */
 
 import {bytes, shortNumber} from "../format.js";
 import {timeTicks, valueTicks} from "./ticks.js";
@@ -8,16 +8,16 @@ const DARK = ["#3fc1b6", "#ff7b8a", "#7aa7ff", "#f0b04c", "#bd94e8", "#93cf5b", 
 const ROOM = {top: 8, right: 10, bottom: 22};
 const FONT = '12px system-ui, "DejaVu Sans", sans-serif';
 
-/** The colour of the curve with this number. */
+/** Returns the colour for the line with the given index. */
 export function colorOf(number) {
   const colors = matchMedia("(prefers-color-scheme: dark)").matches ? DARK : LIGHT;
   return colors[number % colors.length];
 }
 
-/** Where times and values stand on a canvas of this size. */
+/** Returns the scale that maps timestamps and values to positions on a canvas of the given size. */
 export function makeScale(context, width, height, [from, to], [least, most], format) {
   context.font = FONT;
-  // Sizes are round where they are so in their unit.
+  // Choose byte ticks that are round numbers in their binary unit.
   const unit = format === bytes ? 1024 ** Math.floor(Math.log2(Math.max(most, 1)) / 10) : 1;
   const ticks = valueTicks(least / unit, most / unit, Math.max(Math.floor(height / 45), 2)).map((tick) => tick * unit)
     .filter((tick, at, all) => !at || format(tick) !== format(all[at - 1]));
@@ -61,7 +61,7 @@ function stroke(context, x1, y1, x2, y2) {
   context.stroke();
 }
 
-/** Draws a curve; a null ends its line, and a value between two of them is a dot. */
+/** Draws a line. A null value leaves a gap, and an isolated value is drawn as a dot. */
 export function drawCurve(context, scale, {times, values}, color, isStrong) {
   context.save();
   context.beginPath();
@@ -96,7 +96,7 @@ export function dot(context, x, y, radius) {
   context.fill();
 }
 
-/** The labels of an axis: short, but with the digits by which neighbours differ. */
+/** Returns a formatter for short axis labels that have enough digits to distinguish adjacent ticks. */
 export function axisFormat([least, most]) {
   const size = Math.max(Math.abs(least), Math.abs(most));
   const digits = Math.min(Math.max(Math.ceil(Math.log10(size / (most - least || 1))) + 2, 3), 12);

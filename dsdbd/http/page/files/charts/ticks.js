@@ -1,4 +1,4 @@
-/** Chooses round places for the lines of an axis, and their labels. Pure. */
+/** Chooses round positions and labels for axis ticks. Has no side effects. */
 
 const SECOND = 1000;
 const MINUTE = 60 * SECOND;
@@ -11,7 +11,7 @@ const TIME_STEPS = [
 ];
 const MONTH_STEPS = [1, 3, 6, 12, 24, 60, 120, 240, 600, 1200];
 
-/** Round values between `least` and `most`, about `count` of them. */
+/** Returns about `count` round values between `least` and `most`. */
 export function valueTicks(least, most, count) {
   const rough = (most - least) / Math.max(count, 1);
   if (!(rough > 0) || !Number.isFinite(rough)) return [least];
@@ -24,7 +24,9 @@ export function valueTicks(least, most, count) {
   return ticks;
 }
 
-/** Round times between two others, at most `count` of them, as `{ms, label}`; days begin at the browser's midnight. */
+/**
+ * Returns at most `count` round times in a range, as `{ms, label}`. Days start at midnight in the browser's time zone.
+ */
 export function timeTicks(from, to, count) {
   const rough = (to - from) / Math.max(count, 1);
   const step = TIME_STEPS.find((one) => one >= rough);
@@ -36,7 +38,7 @@ function evenTicks(from, to, step) {
   const ticks = [];
   const first = Math.ceil((from - offset(from)) / step) * step;
   for (let local = first; ; local += step) {
-    // The offset of each tick is its own, because summer time may begin between two of them.
+    // Compute the UTC offset for each tick, because daylight saving time can change between two ticks.
     const ms = local + offset(local + offset(from));
     if (ms > to) return ticks;
     if (ms >= from) ticks.push({ms, label: tickLabel(new Date(ms), step)});

@@ -1,4 +1,4 @@
-/** The cluster: what is wrong, its nodes, its shards and replicas, what moves, and orders. */
+/** The Cluster view: problems, nodes, shards and replicas, background activity, and operations. */
 
 import {h, notice, put} from "../dom.js";
 import {timeText} from "../format.js";
@@ -14,9 +14,9 @@ import {upkeep} from "./upkeep.js";
 import {Watch} from "./watch.js";
 
 const REFRESH_S = 5;
-/** While something is wrong or moves, people wait for it. */
+/** The shorter refresh interval that applies while there are problems or shard transfers. */
 const SOON_MS = 2000;
-/** With more nodes the picture of the shards takes the whole width. */
+/** With more nodes than this, the shard table uses the full page width. */
 const MOST_BESIDE = 5;
 
 export async function show(root, params, signal) {
@@ -35,8 +35,8 @@ export async function show(root, params, signal) {
   const body = h("div", {class: "cluster", hidden: true},
     h("section", {"aria-label": "Problems", "aria-live": "polite"}, seen.problems),
     card("Nodes", seen.nodes),
-    h("div", {class: "parts"}, picture, card("What moves", seen.upkeep),
-      card("Orders", orders.element, h("h3", {}, "A new machine"), seen.joining)));
+    h("div", {class: "parts"}, picture, card("Background activity", seen.upkeep),
+      card("Operations", orders.element, h("h3", {}, "Add a node"), seen.joining)));
   put(root, h("div", {class: "row title"}, h("h1", {}, "Cluster"), seen.state), body);
 
   function draw() {
@@ -60,7 +60,7 @@ export async function show(root, params, signal) {
       await watch.ask();
       if (signal.aborted) return;
       body.hidden = false;
-      renew(seen.state, watch.failure ? notice("warning", `Not all could be asked: ${watch.failure}`)
+      renew(seen.state, watch.failure ? notice("warning", `Some information is unavailable: ${watch.failure}`)
         : h("p", {class: "hint"}, `as of ${timeText(watch.at).slice(11, 19)}`));
       draw();
       if (watch.status.problems.length || watch.moves.length) soon();
@@ -68,8 +68,8 @@ export async function show(root, params, signal) {
       if (signal.aborted || error.name === "AbortError") return;
       if (error.status === 403) {
         leaving.abort();
-        put(root, notice("info", `The state of the cluster is for administrators, and ${userName() || "you"} is none. `
-          + "Log out above and log in as one."));
+        put(root, notice("info", `Only administrators can view the cluster status. `
+          + `Log out${userName() ? ` ${userName()}` : ""} and log in as an administrator.`));
         return;
       }
       renew(seen.state, silence(error, watch));
@@ -79,11 +79,11 @@ export async function show(root, params, signal) {
   const refresh = repeat(leaving.signal, REFRESH_S, work);
 }
 
-/** The last picture stays; other nodes can be asked meanwhile. */
+/** Returns the warning for a failed refresh, with links to other nodes. The last known state remains visible. */
 function silence(error, {status, at}) {
   const others = (status?.nodes ?? []).filter((node) =>
     node.state === "up" && node.http_addr && node.http_addr !== location.host);
-  return notice("warning", error.message, at ? ` What is seen is of ${timeText(at).slice(11, 19)}.` : "",
-    others.length > 0 && [" Ask another node: ", others.slice(0, 5).map((node) =>
+  return notice("warning", error.message, at ? ` Showing data from ${timeText(at).slice(11, 19)}.` : "",
+    others.length > 0 && [" Try another node: ", others.slice(0, 5).map((node) =>
       [h("a", {href: `${location.protocol}//${node.http_addr}/#cluster`}, node.http_addr), " "])]);
 }

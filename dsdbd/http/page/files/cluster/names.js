@@ -1,20 +1,20 @@
-/** What nodes and days are called. */
+/** Formats node names and dates. */
 
 import {h} from "../dom.js";
 
-/** What a node is called: its address, which leads to its own page, and its numbers. */
+/** Returns a link to the node's own web UI, labelled with its address. */
 export function nodeLink(node) {
   const here = `${location.protocol}//${node.http_addr || node.tcp_addr}/#cluster`;
-  return h("a", {href: here, title: "the page of this node"}, node.tcp_addr);
+  return h("a", {href: here, title: "Open this node's web UI"}, node.tcp_addr);
 }
 
-/** "data node 4 (influx2:8088)" */
+/** Returns a node's display name, such as "node 4 (influx2:8088)". */
 export function nodeName(status, id) {
   const node = status.nodes.find((one) => one.data_id === id || one.meta_id === id);
   return node ? `node ${id} (${node.tcp_addr})` : `node ${id}`;
 }
 
-/** A day, or a day and a time where it is not midnight, in UTC, by which shard groups are divided. */
+/** Formats a date, plus the time unless it is midnight. Uses UTC, because shard groups are aligned to UTC. */
 export function dayText(time) {
   const date = new Date(time);
   const day = date.toLocaleDateString("en-GB", {day: "numeric", month: "short", year: "numeric", timeZone: "UTC"});

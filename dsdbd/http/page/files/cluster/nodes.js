@@ -1,18 +1,18 @@
-/** The nodes: what each is, whether it is well, and how busy. */
+/** The node table: each node's roles, health and load. */
 
 import {bar, h} from "../dom.js";
 import {bytes, duration, shortNumber, wholeNumber} from "../format.js";
 import {nodeLink} from "./names.js";
 
 const FULL = 0.9;
-/** Clocks that are further apart than this delay what the nodes delete by time, and are named among the problems. */
+/** A clock skew above this many seconds delays time-based deletes and is reported as a problem. */
 const CLOCK_S = 1;
-/** On a phone these are left out. */
-const CALM = new Set(["–", "right", "newest", "nothing"]);
-const COLUMNS = ["Node", "Health", "Disk", "Processor", "Memory", "Points/s", "Queries/s", "Clock", "Metadata",
-  "Waiting for it", "Version"];
+/** Cell values that need no attention and are hidden on narrow screens. */
+const CALM = new Set(["–", "in sync", "up to date", "none"]);
+const COLUMNS = ["Node", "Health", "Disk", "CPU", "Memory", "Points/s", "Queries/s", "Clock", "Metadata",
+  "Queued hints", "Version"];
 
-/** `replace(number)` prepares the order that replaces a node that is down. */
+/** Returns the node table. `replace(id)` prepares the operation that replaces a node that is down. */
 export function nodeTable({status, shards}, replace) {
   const owned = ownedShards(shards ?? []);
   return h("div", {class: "scroll"}, h("table", {class: "nodes", role: "table"},
@@ -54,9 +54,9 @@ function health(node, status, replace) {
   return [
     h("span", {class: `state ${kind}`}, word),
     node.paused_s > 0 && h("small", {}, `paused for another ${duration(node.paused_s)}`),
-    node.message ? h("small", {}, node.message) : drains && h("small", {}, "takes no new shards"),
+    node.message ? h("small", {}, node.message) : drains && h("small", {}, "receives no new shards"),
     kind === "down" && status.nodes.length > 1 && node.query_id === null && h("button",
-      {type: "button", class: "quiet", onclick: () => replace(node.data_id ?? node.meta_id)}, "Replace it …"),
+      {type: "button", class: "quiet", onclick: () => replace(node.data_id ?? node.meta_id)}, "Replace …"),
   ];
 }
 
@@ -78,17 +78,17 @@ function figures(node) {
 function clock(node) {
   const ahead = node.clock_ahead_s;
   if (ahead === null || ahead === undefined) return "–";
-  if (Math.abs(ahead) < CLOCK_S) return "right";
+  if (Math.abs(ahead) < CLOCK_S) return "in sync";
   return h("span", {class: "state warn"}, `${duration(Math.abs(ahead))} ${ahead > 0 ? "ahead" : "behind"}`);
 }
 
 function lag(node) {
   if (node.lag === null) return "–";
-  return node.lag ? `${wholeNumber(node.lag)} changes behind` : "newest";
+  return node.lag ? `${wholeNumber(node.lag)} changes behind` : "up to date";
 }
 
 function waiting(node) {
-  return node.waiting_bytes ? h("span", {class: "state waiting"}, `${bytes(node.waiting_bytes)} of writes`) : "nothing";
+  return node.waiting_bytes ? h("span", {class: "state waiting"}, `${bytes(node.waiting_bytes)} of writes`) : "none";
 }
 
 function version(node) {

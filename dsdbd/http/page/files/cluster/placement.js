@@ -1,14 +1,14 @@
-/** Which copies of the shards there are, and what is wrong with them. No elements here. */
+/** Computes the placement and health of shard replicas. Does not create DOM elements. */
 
-/** How bad a shard is, the worst last. */
+/** Shard states, in order of increasing severity. */
 export const [WHOLE, MOVING, FEWER, LOST] = [0, 1, 2, 3];
 
 /**
- * The shard groups, folded: those of a policy in the same state are one entry, the worst first.
- * An entry and each of its `groups` have `state`, `start`, `end`, `shards` (their numbers) and `cells`: by data node
- * `{whole, down, paused, moving, made, error}`; `missing` counts copies that no node has,
- * `least` is how many copies of the worst shard answer, `short` the shards with fewer
- * copies that answer than the policy asks for (`copies`).
+ * Returns one entry per retention policy and state that summarizes its shard groups, most severe first.
+ * Each entry, and each of its `groups`, has `state`, `start`, `end`, `shards` (IDs) and `cells`, which maps a data node
+ * ID to `{whole, down, paused, moving, made, error}`. `missing` counts replicas that no node owns, `least` is the
+ * lowest number of reachable replicas of any shard, and `short` counts the shards with fewer reachable replicas than
+ * the replication factor (`copies`).
  */
 export function placement({shards, copies, moves, status}) {
   const nodes = dataNodes(status);
@@ -30,7 +30,7 @@ export function placement({shards, copies, moves, status}) {
   return fold(groups.values());
 }
 
-/** The nodes that store points, by their number. */
+/** Returns the data nodes, sorted by ID. */
 export function dataNodes(status) {
   return status.nodes.filter((node) => node.data_id !== null).sort((a, b) => a.data_id - b.data_id);
 }

@@ -1,11 +1,12 @@
-/** How far copies are, and how long the rest takes. Pure. */
+/** Computes the progress and remaining time of shard transfers. Has no side effects. */
 
 const LEAST_PART = 0.02;
 
 /**
- * The progress of the copies that are left, given what was known of them before (null at first) and the time in ms:
- * `left` and `most` copies, `bytes` of `total` of those under way, `part` (0 to 1), and `seconds` that the rest takes
- * (null while that is not known). Copies that are made are not listed any more, so `most` is the most that was seen.
+ * Returns the progress of the remaining transfers, given the previous result (initially null) and the time in ms.
+ * The result has the number of transfers `left` out of `most`, the `bytes` copied out of `total` for running transfers,
+ * the completed fraction `part` (0 to 1), and the estimated remaining `seconds` (null if unknown). Completed transfers
+ * are no longer listed, so `most` is the highest count seen so far.
  */
 export function progress(moves, before, now) {
   const sum = (name) => moves.reduce((total, move) => total + move[name], 0);

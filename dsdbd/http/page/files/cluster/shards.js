@@ -1,4 +1,4 @@
-/** Shards and replicas as a picture: a row for shards in the same state, a column for each data node. */
+/** The shard table: one row per set of shards in the same state, and one column per data node. */
 
 import {h} from "../dom.js";
 import {counted, wholeNumber} from "../format.js";
@@ -8,13 +8,15 @@ import {dataNodes, FEWER, LOST, placement, WHOLE} from "./placement.js";
 const MOST_ROWS = 15;
 const MOST_GROUPS = 200;
 
-/** The picture; `opened` has the policies whose groups are shown, `toggle(key)` opens and closes one. */
+/**
+ * Returns the shard table. `opened` holds the expanded retention policies, and `toggle(key)` expands or collapses one.
+ */
 export function shardPicture(watch, opened, toggle) {
-  if (!watch.shards) return h("p", {class: "hint"}, "Not known yet.");
+  if (!watch.shards) return h("p", {class: "hint"}, "Loading …");
   const nodes = dataNodes(watch.status);
   const all = placement(watch);
   if (!all.length) {
-    return h("p", {class: "hint"}, "No shards yet: they are made with the first points of each span of time.");
+    return h("p", {class: "hint"}, "No shards yet. A shard is created by the first write to its time range.");
   }
   const isAll = opened.has("all");
   const shown = isAll ? all : all.filter((one, at) => one.state !== WHOLE || at < MOST_ROWS);
@@ -23,7 +25,7 @@ export function shardPicture(watch, opened, toggle) {
     h("div", {class: "scroll", "data-key": "table", tabindex: "0", role: "region", "aria-label": "Shards by data node"},
       h("table", {class: "shards", role: "table"},
         h("thead", {role: "rowgroup"}, h("tr", {role: "row"},
-          ["Shards", "Copies that answer"].map((name) => h("th", {scope: "col", role: "columnheader"}, name)),
+          ["Shards", "Reachable replicas"].map((name) => h("th", {scope: "col", role: "columnheader"}, name)),
           nodes.map((node) => nodeHead(node, watch.status)))),
         shown.map((one) => h("tbody", {role: "rowgroup", "data-key": one.key},
           row(one, nodes, opener(one, opened, toggle)),
@@ -33,7 +35,7 @@ export function shardPicture(watch, opened, toggle) {
               `and ${counted(one.groups.length - MOST_GROUPS, "earlier group")}; SHOW SHARDS lists all`)))))),
     (shown.length < all.length || isAll) && h("button",
       {type: "button", "data-key": "all", onclick: () => toggle("all")},
-      isAll ? "Show fewer" : `Show ${counted(all.length - shown.length, "more policy", "more policies")}, complete`),
+      isAll ? "Show fewer" : `Show ${counted(all.length - shown.length, "more healthy policy", "more healthy policies")}`),
     legend(),
   ];
 }
@@ -50,9 +52,9 @@ function summary(all) {
   const total = all.reduce((sum, one) => sum + one.shards.length, 0);
   const bad = all.reduce((sum, one) => sum + one.short, 0);
   const lost = all.reduce((sum, one) => sum + one.lost, 0);
-  if (!bad) return `All ${counted(total, "shard")} have as many copies as they should.`;
-  const rest = lost ? `; no copy of ${wholeNumber(lost)} answers, so their points cannot be read now` : "";
-  const few = `${wholeNumber(bad)} of ${counted(total, "shard")} have fewer copies than they should`;
+  if (!bad) return `All ${counted(total, "shard")} are fully replicated.`;
+  const rest = lost ? `; ${wholeNumber(lost)} cannot be read because no replica is reachable` : "";
+  const few = `${wholeNumber(bad)} of ${counted(total, "shard")} are under-replicated`;
   return h("strong", {}, `${few}${rest}.`);
 }
 
@@ -98,7 +100,7 @@ function verdict(one) {
   const share = `${one.least} of ${one.copies}`;
   if (one.state === LOST) return h("strong", {class: "fail state"}, `${share} for ${counted(one.lost, "shard")}`);
   if (one.state === FEWER) {
-    const missing = one.missing ? `, ${counted(one.missing, "copy", "copies")} missing` : "";
+    const missing = one.missing ? `, ${counted(one.missing, "replica")} missing` : "";
     return h("strong", {class: "warn state"}, `${share} for ${counted(one.short, "shard")}${missing}`);
   }
   return `${one.copies} of ${one.copies}`;
@@ -108,6 +110,6 @@ function legend() {
   return h("p", {class: "hint signs", "data-key": "signs"},
     h("span", {class: "copy whole"}, "n"), " complete ",
     h("span", {class: "copy moving"}, "n: 40 %"), " being copied ",
-    h("span", {class: "copy down"}, "n"), " its node is down ",
-    "· n: how many shards. Times are UTC.");
+    h("span", {class: "copy down"}, "n"), " node is down ",
+    "· n: number of shards. Times are in UTC.");
 }

@@ -1,4 +1,4 @@
-/** What moves between the nodes and how far it is: copies of shards, writes that wait, repairs, backups. */
+/** Background activity and its progress: shard transfers, hinted handoff, repairs and backups. */
 
 import {bar, h, snippet} from "../dom.js";
 import {bytes, counted, duration, timeText} from "../format.js";
@@ -14,15 +14,15 @@ export function upkeep(watch) {
   const failed = repairs.filter((one) => one.state === "failed" || one.state === "unknown");
   const done = repairs.filter((one) => one.state === "done" && one.rows);
   return [
-    part("Copies of shards", moves(watch)),
-    part("Writes that wait for a node", waiting.length === 0 ? "None." : h("ul", {}, waiting.map((node) =>
+    part("Shard transfers", moves(watch)),
+    part("Hinted handoff", waiting.length === 0 ? "No hints queued." : h("ul", {}, waiting.map((node) =>
       h("li", {"data-key": node.data_id}, `${bytes(node.waiting_bytes)} for ${nodeName(status, node.data_id)}: `,
-        node.state === "up" ? "being delivered." : "delivered as soon as it is back.")))),
+        node.state === "up" ? "being delivered." : "queued until the node is back.")))),
     part("Repair", [
       running.length ? `${counted(running.length, "replica")} being repaired, ${rowsOf(running)} so far. ` : "",
-      failed.length ? `${counted(failed.length, "repair")} failed, tried again: ${failed.at(-1).error}. ` : "",
+      failed.length ? `${counted(failed.length, "repair")} failed and will be retried: ${failed.at(-1).error}. ` : "",
       !running.length && !failed.length && "Nothing to repair. ",
-      done.length > 0 && `Done lately: ${rowsOf(done)}.`,
+      done.length > 0 && `Recently repaired: ${rowsOf(done)}.`,
     ]),
     part("Backup", backup(watch)),
   ];
@@ -38,20 +38,20 @@ function rowsOf(repairs) {
 
 function moves({status, moves: all, progress}) {
   const {missing, surplus} = status.moves;
-  const next = [missing && `${counted(missing, "copy", "copies")} to make next. `,
-    surplus && `${counted(surplus, "copy", "copies")} more than asked for, to be removed.`].filter(Boolean);
-  if (!all.length) return next.length ? next : "None on the way.";
+  const next = [missing && `${counted(missing, "replica")} still to be created. `,
+    surplus && `${counted(surplus, "excess replica")} to be removed.`].filter(Boolean);
+  if (!all.length) return next.length ? next : "None in progress.";
   return [...next, ...[...progress].map(([node, {left, most, bytes: done, total, part, seconds}]) => {
     const some = all.filter((move) => move.to === node);
     const rest = seconds === null ? "" : `, about ${duration(Math.max(seconds, 1))} left`;
-    const text = `To ${nodeName(status, node)}: ${counted(left, "copy", "copies")} left`
-      + `${most > left ? ` of ${most}` : ""}${total ? `, ${bytes(done)} of ${bytes(total)} under way` : ""}${rest}`;
+    const text = `To ${nodeName(status, node)}: ${counted(left, "transfer")} left`
+      + `${most > left ? ` of ${most}` : ""}${total ? `, ${bytes(done)} of ${bytes(total)} copied` : ""}${rest}`;
     const errors = [...new Set(some.map((move) => move.error).filter(Boolean))];
     return h("div", {"data-key": node, class: "move"}, text, bar(part, text),
       errors.map((error) => h("p", {class: "state warn"}, error)),
       h("details", {}, h("summary", {}, "Shards"), h("ul", {}, some.slice(0, MOST).map((move) =>
         h("li", {"data-key": move.shard}, `shard ${move.shard} of ${move.database} · ${move.retention_policy}`,
-          move.replaces ? ` in place of data node ${move.replaces}` : "", `: ${move.state}`)),
+          move.replaces ? `, replacing data node ${move.replaces}` : "", `: ${move.state}`)),
       some.length > MOST && h("li", {}, `and ${some.length - MOST} more`))));
   })];
 }
@@ -64,12 +64,12 @@ function backup({backup: known, status}) {
   const [host, port] = divide(location.host || status.nodes[0].http_addr);
   return [
     at ? h("p", {class: age > OLD_BACKUP_S ? "state warn" : null},
-      `The last one was made ${duration(age)} ago, ${timeText(at)}.`)
-      : h("p", {}, "None is known of the last seven days."),
-    own && h("p", {}, `The cluster makes them by itself, to ${own.destination}.`, own.is_running && " One is under way."),
-    !own && h("p", {}, "On a machine with room for it, every night; restore with ", h("code", {}, "dsdb restore"), ":"),
+      `The last backup completed ${duration(age)} ago, ${timeText(at)}.`)
+      : h("p", {}, "No backup was recorded in the last seven days."),
+    own && h("p", {}, `Scheduled backups are written to ${own.destination}.`, own.is_running && " A backup is running."),
+    !own && h("p", {}, "Run this nightly on a host with enough space; restore with ", h("code", {}, "dsdb restore"), ":"),
     !own && h("div", {"data-key": "command"},
-      snippet(`dsdb backup -host ${host} -port ${port} -keep 7 /backup`, "command for a backup")),
+      snippet(`dsdb backup -host ${host} -port ${port} -keep 7 /backup`, "backup command")),
   ];
 }
 

@@ -1,4 +1,4 @@
-/** What the cluster says of itself, asked for no more often than it is worth. */
+/** Polls the cluster status, and fetches expensive information less often. */
 
 import {identifier} from "../quoting.js";
 import {getJson, query, resultsOf, rows, rowsOf, ServerError} from "../server.js";
@@ -6,15 +6,15 @@ import {progress} from "./progress.js";
 
 const REPAIRS_MS = 15_000;
 const BACKUP_MS = 300_000;
-/** A list that took a second is not asked for again within a hundred: an open page costs a node next to nothing. */
+/** A shard list that took one second is not refetched for 100 seconds, so an open page adds almost no load. */
 const PAUSE_FACTOR = 100;
 
 /**
- * The state of the cluster as it is known now:
- * `status` (of /cluster/status), `moves` (of /cluster/moves), `progress` (of the copies to each data node),
- * `shards` (SHOW SHARDS), `copies` (how many each policy asks for, by "database\npolicy"), `repairs` (SHOW REPAIRS),
- * `backup` (when the last one ended, in ms; 0: none is known), `at` (when it was asked, in ms),
- * `failure` (why some of it is missing).
+ * The most recently fetched state of the cluster.
+ * The properties are `status` (from /cluster/status), `moves` (from /cluster/moves), `progress` (of the transfers to
+ * each data node), `shards` (SHOW SHARDS), `copies` (the replication factors, keyed by "database\npolicy"), `repairs`
+ * (SHOW REPAIRS), `backup` (when the last backup finished, in ms, or 0 if unknown), `at` (the time of the last refresh,
+ * in ms) and `failure` (the reason why some information is missing).
  */
 export class Watch {
   constructor(signal) {
@@ -31,7 +31,7 @@ export class Watch {
     this.due = {shards: 0, repairs: 0, backup: 0};
   }
 
-  /** Asks for all that may have changed. Throws ServerError where the state of the cluster is not to be had. */
+  /** Refreshes everything that may have changed. Throws ServerError if the cluster status is unavailable. */
   async ask() {
     this.status = await getJson("cluster/status?activity=1", this.signal);
     this.at = Date.now();
@@ -44,7 +44,7 @@ export class Watch {
     if (now >= this.due.backup) await this.attempt(() => this.askBackup());
   }
 
-  /** In a damaged cluster some requests fail; all others are worth the more. */
+  /** Runs `work` and records a server error instead of throwing it, so that a degraded cluster is still displayed. */
   async attempt(work) {
     try {
       await work();
@@ -73,7 +73,7 @@ export class Watch {
     this.due.shards = ended + (ended - began) * PAUSE_FACTOR;
   }
 
-  /** How many copies each policy asks for. A database may be dropped meanwhile: then it is left out. */
+  /** Fetches the replication factor of each retention policy, skipping databases that were dropped in the meantime. */
   async askCopies(databases) {
     const found = new Map();
     const names = [...databases];
@@ -92,7 +92,10 @@ export class Watch {
     this.due.repairs = performance.now() + REPAIRS_MS;
   }
 
-  /** Each node knows of the backups made through it since its start; `_internal` remembers those of all for a week. */
+  /**
+   * Fetches the time of the last backup. A node knows only of backups since its startup; `_internal` has a week of
+   * history for all nodes.
+   */
   async askBackup() {
     const own = await rows("SHOW STATS FOR 'backup'", {signal: this.signal});
     const seconds = own.map((one) => one.lastCompleted);

@@ -1,4 +1,4 @@
-/** Runs a query, and shows its answer as curves, table or CSV, with what it took. */
+/** Runs a query, and shows its result as a chart, a table or CSV, together with its duration. */
 
 import {apiAddress} from "../address.js";
 import {copyButton, h, notice, put, snippet} from "../dom.js";
@@ -14,31 +14,31 @@ import {changesNames, curlCommand, hasRange, inRange, isSelect, newestPoint} fro
 import {boundsOf} from "./range.js";
 import {firstRows, MOST_ROWS, tables} from "./table.js";
 
-const VIEWS = [["curves", "Curves"], ["table", "Table"], ["csv", "CSV"]];
+const VIEWS = [["curves", "Chart"], ["table", "Table"], ["csv", "CSV"]];
 const AROUND_MS = 3_600_000;
 const MOST_POINTS = 10_000;
 
 /**
- * `on.view(name)` is called when a person chooses another form, `on.range(range)` for another time range, and
- * `on.names()` when a statement may have changed what is stored.
+ * Creates the result panel. `on.view(name)` is called when the user selects another format, `on.range(range)` when the
+ * user selects another time range, and `on.names()` when a statement may have changed the schema.
  */
 export function makeAnswer(on, leaving) {
   const choice = h("div", {class: "choice", role: "group", "aria-label": "Show as"}, VIEWS.map(([name, label]) =>
     h("button", {type: "button", "data-as": name, onclick: () => on.view(name)}, label)));
-  const chart = makeChart("Answer", {height: 380, onRange: (from, to) => on.range({from, to}), signal: leaving});
+  const chart = makeChart("Result", {height: 380, onRange: (from, to) => on.range({from, to}), signal: leaving});
   const content = h("div", {class: "content"});
   const facts = h("p", {class: "hint facts", role: "status"});
   const warnings = h("div", {class: "warnings"});
   const details = h("div", {class: "details"});
-  const element = h("section", {class: "card answer", "aria-label": "Answer", hidden: true},
+  const element = h("section", {class: "card answer", "aria-label": "Result", hidden: true},
     h("div", {class: "row"}, choice, facts), warnings, content, details);
   let running = partOf(leaving);
   let detailed = "";
 
   /**
-   * Shows the answer to a query; `state` has `q`, `db`, `as`, `range` and `zoom`, the part of the time that is seen.
-   * Statements that change something are carried out only if `mayChange`: a person asked for them here, not an address
-   * that a user sent, or a refresh.
+   * Runs a query and shows the result. `state` has `q`, `db`, `as`, `range` and `zoom` (the visible time range).
+   * Statements that make changes run only if `mayChange` is true, which means that the user started them here. They
+   * never run because of a shared link or an automatic refresh.
    */
   async function run(state, mayChange = false) {
     running.abort();
@@ -57,7 +57,7 @@ export function makeAnswer(on, leaving) {
     } catch (error) {
       if (error.name === "AbortError") return;
       put(content, error.code === "read_only"
-        ? notice("warning", "This query changes something. Read it, then press Run to carry it out.")
+        ? notice("warning", "This query makes changes. Review it, then press Run to execute it.")
         : notice("error", error.message));
       facts.textContent = "";
       showWarnings([]);
@@ -69,7 +69,7 @@ export function makeAnswer(on, leaving) {
   }
 
   async function showCurves(text, state, options) {
-    // Two points for each pixel are as many as can be seen.
+    // More than two points per pixel would not be visible.
     const points = Math.min(Math.max(Math.round((content.clientWidth || 1000) * 2), 200), MOST_POINTS);
     const results = await query(text, {...options, epoch: "ms", max_points: points});
     showWarnings(results.flatMap(warningsOf));
@@ -82,7 +82,7 @@ export function makeAnswer(on, leaving) {
     const count = series.reduce((sum, one) => sum + one.values.length, 0);
     const isThinned = results.some((result) => result.messages?.some(({text: told}) => told.startsWith("thinned")));
     const isCut = series.length === Number(/\bslimit\s+(\d+)/i.exec(text)?.[1]);
-    return [`${counted(count, "point")}${isThinned ? " of more, all peaks kept" : ""}`,
+    return [`${counted(count, "point")}${isThinned ? " (downsampled, all peaks kept)" : ""}`,
       `${isCut ? "the first " : ""}${counted(series.length, "series", "series")}`];
   }
 
@@ -90,8 +90,8 @@ export function makeAnswer(on, leaving) {
     const found = await firstRows(text, options);
     showWarnings(found.warnings);
     if (!found.series.length) return showNothing(state, options.signal);
-    // In place, so that a refresh keeps the scroll position.
-    renew(content, found.isCut && notice("info", `The first ${wholeNumber(MOST_ROWS)} rows. CSV has all.`), tables(found));
+    // Update in place, so that a refresh preserves the scroll position.
+    renew(content, found.isCut && notice("info", `First ${wholeNumber(MOST_ROWS)} rows. Use CSV for all.`), tables(found));
     return [counted(found.count, "row"), counted(found.series.length, "series", "series")];
   }
 
@@ -104,22 +104,24 @@ export function makeAnswer(on, leaving) {
     renew(warnings, ...[...new Set(texts)].filter(Boolean).map((text) => notice("warning", text)));
   }
 
-  /** Nothing in the range: says when the newest point is, because data that was imported is often older. */
+  /**
+   * Shows an empty result with the timestamp of the newest point, because imported data is often older than the range.
+   */
   async function showNothing(state, signal) {
     const last = hasRange(state.q) && newestPoint(state.q);
     const [newest] = last ? await rows(last, {db: state.db, epoch: "ms", signal}).catch(() => []) : [];
-    if (!newest) put(content, notice("info", isSelect(state.q) ? "No points." : "Done. The answer has no rows."));
+    if (!newest) put(content, notice("info", isSelect(state.q) ? "No points." : "Done. The result has no rows."));
     else {
       const around = {from: newest.time - AROUND_MS, to: newest.time + AROUND_MS / 12};
-      put(content, notice("info", `No points in this time range. The newest one is of ${timeText(newest.time)}. `,
-        h("button", {type: "button", onclick: () => on.range(around)}, "Go there")));
+      put(content, notice("info", `No points in this time range. The newest point is at ${timeText(newest.time)}. `,
+        h("button", {type: "button", onclick: () => on.range(around)}, "Show it")));
     }
     return ["no rows"];
   }
 
   function showDetails(text, state) {
     const command = curlCommand(apiAddress(), state.db, text, userName());
-    // A refresh leaves open what is open.
+    // Keep expanded sections open across refreshes.
     if (command === detailed) return;
     detailed = command;
     const read = isSelect(text) && h("details", {ontoggle: async (event) => {
@@ -129,9 +131,9 @@ export function makeAnswer(on, leaving) {
         (lines) => h("pre", {class: "scroll", tabindex: "0"}, lines.map((line) => line["EXPLAIN ANALYZE"]).join("\n")),
         (error) => notice("error", error.message));
       place.append(plan);
-    }}, h("summary", {}, "What was read"));
-    put(details, h("details", {}, h("summary", {}, "The same with curl"), snippet(command, "curl command")), read,
-      copyButton(() => location.href, "Copy the address of this answer"));
+    }}, h("summary", {}, "Query plan"));
+    put(details, h("details", {}, h("summary", {}, "Run with curl"), snippet(command, "curl command")), read,
+      copyButton(() => location.href, "Copy link to this result"));
   }
 
   return {element, run};

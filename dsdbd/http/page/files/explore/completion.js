@@ -1,4 +1,4 @@
-/** Decides what may stand at the cursor of a query. Pure. */
+/** Computes the completions for the cursor position in a query. Has no side effects. */
 
 import {identifier, literal} from "../quoting.js";
 
@@ -12,7 +12,7 @@ export const FUNCTIONS = ["count", "distinct", "integral", "mean", "median", "mo
   "first", "last", "max", "min", "percentile", "sample", "top", "abs", "ceil", "floor", "round", "ln", "log10", "log2", "sqrt",
   "pow", "cumulative_sum", "derivative", "difference", "elapsed", "moving_average", "non_negative_derivative",
   "non_negative_difference", "holt_winters", "exponential_moving_average"];
-/** Words that stand in a query as names only in double quotes. */
+/** Keywords, which must be double-quoted to be used as identifiers. */
 export const KEYWORDS = new Set((
   "all alter analyze and any as asc begin by cardinality continuous create database databases default delete desc " +
   "destinations diagnostics distinct drop duration end every exact explain false field for from grant grants group " +
@@ -25,7 +25,7 @@ const MOST = 12;
 const WORD = /(?:"(?:\\.|[^"\\])*|'(?:\\.|[^'\\])*|[^\s,()=<>!;"']*)$/;
 const SOURCE = /\bFROM\s+(?:(?:"(?:\\.|[^"\\])*"|\w+)?\.){0,2}(?:"((?:\\.|[^"\\])*)"|([^\s,;()".]+))/i;
 
-/** The word that ends at the cursor, and what can stand there: `{word, kind, measurement, tag}`. */
+/** Returns the word before the cursor and the kind of token expected there, as `{word, kind, measurement, tag}`. */
 export function wordAt(text, cursor) {
   const before = text.slice(0, cursor);
   const start = before.lastIndexOf(";") + 1;
@@ -47,7 +47,7 @@ function kindOf(left, word) {
   return {kind: /\bgroup\s+by\b[^;]*$/i.test(left) ? "tag" : "name"};
 }
 
-/** The candidates for a word, in the order of their use; `names` are those that are stored. */
+/** Returns the completions for a word, most useful first. `names` are the matching names from the schema. */
 export function candidates({word, kind}, names) {
   const typed = word.replace(/^["']/, "").toLowerCase();
   const like = (text) => text.toLowerCase().includes(typed) && text !== word;

@@ -1,4 +1,4 @@
-/** Shows the beginning of an answer as CSV, and saves all of it. */
+/** Previews the start of a result as CSV, and downloads the complete result. */
 
 import {copyButton, h, notice, put} from "../dom.js";
 import {partOf} from "../repeat.js";
@@ -38,8 +38,8 @@ export async function csvView(text, {signal, ...params}, showWarnings) {
       if (error.name !== "AbortError") put(problem, notice("error", error.message));
     }
     save.disabled = false;
-  }}, "Save all as a file");
+  }}, "Download CSV");
   return h("div", {}, h("div", {class: "row"}, save, copyButton(() => preview, isWhole ? "Copy" : "Copy these lines"),
-    !isWhole && h("span", {class: "hint"}, "The first lines:")), problem,
+    !isWhole && h("span", {class: "hint"}, "Preview:")), problem,
   h("pre", {class: "scroll csv", tabindex: "0", "aria-label": "CSV"}, preview || "no rows"));
 }

@@ -1,4 +1,4 @@
-/** The box for queries: completion, history, and keys. */
+/** The query editor, with completion, history and keyboard shortcuts. */
 
 import {h, put} from "../dom.js";
 import {counted} from "../format.js";
@@ -10,7 +10,7 @@ const MOST_NAMES = 50;
 const MOST_LINES = 12;
 const LETTER_PX = 8.2;
 
-/** `names` and `database()` find what is stored; `onRun(text)` is called with the text to run. */
+/** Creates the editor. `names` and `database()` supply schema names, and `onRun(text)` is called to run a query. */
 export function makeEditor(names, database, onRun) {
   const list = h("ul", {id: "completions", role: "listbox", "aria-label": "Completions", hidden: true});
   const box = h("textarea", {
@@ -33,7 +33,7 @@ export function makeEditor(names, database, onRun) {
     try {
       stored = await storedNames(place);
     } catch {
-      // Completion is a help: the query itself will say what is wrong.
+      // Completion is optional, and running the query will report any error.
     }
     if (mine !== asked || document.activeElement !== box) return;
     offered = candidates(place, stored);
@@ -77,7 +77,7 @@ export function makeEditor(names, database, onRun) {
   function accept(number) {
     const cursor = box.selectionStart;
     const {text} = offered[number];
-    // A quote that follows the cursor already is not written twice.
+    // Do not duplicate a closing quote that already follows the cursor.
     const rest = box.value.slice(cursor).replace(/^["']/, (quote) => (text.endsWith(quote) ? "" : quote));
     box.setRangeText(text, cursor - word.length, box.value.length - rest.length, "end");
     close();
@@ -106,7 +106,7 @@ export function makeEditor(names, database, onRun) {
   box.addEventListener("input", () => { fit(); offer(); });
   box.addEventListener("blur", close);
   box.addEventListener("keydown", (event) => {
-    // Enter also ends a word that is composed of several keys, as in Japanese.
+    // Enter also confirms input method composition, as in Japanese.
     if (event.isComposing) return;
     const isOpen = offered.length > 0;
     if (event.altKey && event.key === "ArrowUp") goBack(1);
@@ -126,7 +126,7 @@ export function makeEditor(names, database, onRun) {
   return {
     element, run,
     text: () => box.value.trim(),
-    /** Shows a text, and keeps it in the history. */
+    /** Sets the editor's text and adds it to the history. */
     write(text) {
       box.value = text;
       remember(text);
@@ -135,7 +135,7 @@ export function makeEditor(names, database, onRun) {
   };
 }
 
-/** Earlier queries, the newest first. */
+/** Returns the query history, newest first. */
 export function readHistory() {
   try {
     return JSON.parse(localStorage.getItem(HISTORY)) ?? [];

@@ -1,4 +1,4 @@
-/** Data as curves, table and CSV. The address of the page is the query. */
+/** The Explore view, which shows query results as a chart, a table or CSV. The query is stored in the URL. */
 
 import {noteAddress} from "../address.js";
 import {h, notice, put} from "../dom.js";
@@ -10,7 +10,7 @@ import {makeNames} from "./names.js";
 import {makeRangeBar, rangeOf} from "./range.js";
 import {makeSchema} from "./schema.js";
 
-const HINT = "$timeFilter in the WHERE clause stands for the time range above.";
+const HINT = "Use $timeFilter in the WHERE clause to apply the time range above.";
 
 export async function show(root, params, signal) {
   const state = {
@@ -38,7 +38,7 @@ export async function show(root, params, signal) {
       if (q) write(q);
     },
   });
-  const history = h("select", {"aria-label": "Earlier queries", onchange: () => {
+  const history = h("select", {"aria-label": "Query history", onchange: () => {
     if (history.value) write(history.value);
   }});
   let live = partOf(signal);
@@ -49,8 +49,8 @@ export async function show(root, params, signal) {
   }
 
   /**
-   * Changes what is seen and shows it; `isStep`: the browser's back button returns to before it. `mayChange`: a person
-   * wants the query carried out, whatever it does.
+   * Updates the state and reruns the query. `isStep` adds a browser history entry. `mayChange` means that the user
+   * explicitly ran the query, so it may make changes.
    */
   function change(next, isStep = true, mayChange = false) {
     Object.assign(state, next);

@@ -1,4 +1,4 @@
-/** Writes InfluxQL, and puts the time range into it. Pure. */
+/** Builds InfluxQL statements and substitutes the time range into them. Has no side effects. */
 
 import {identifier, literal, shellWord} from "../quoting.js";
 
@@ -8,20 +8,20 @@ const INTERVALS = ["1s", "2s", "5s", "10s", "15s", "30s", "1m", "2m", "5m", "10m
 const BUCKETS = 300;
 const FROM = /\bFROM\s+((?:"(?:[^"\\]|\\.)*"|[^\s,;()"]+)+)/i;
 
-/** A regular expression that finds names with these words in this order, in any case. */
+/** Returns a case-insensitive regular expression that matches names containing the given words in order. */
 export function containing(words) {
   return `/(?i)${words.replace(/[\\^$.*+?()[\]{}|/]/g, "\\$&").replace(/\s+/g, ".*")}/`;
 }
 
-/** The seconds of a duration such as 15m; null for others. */
+/** Parses a duration such as 15m into seconds. Returns null if it is invalid. */
 export function seconds(text) {
   const found = /^(\d+)([smhdw])$/.exec(text);
   return found ? Number(found[1]) * UNITS_S[found[2]] : null;
 }
 
 /**
- * The statements to send: `$timeFilter` becomes the range, `$interval` a width of buckets that suits it, as in Grafana.
- * `range` is `{last: "1h"}` or `{from, to}` in milliseconds.
+ * Replaces `$timeFilter` with the time range and `$interval` with a suitable bucket width, as Grafana does.
+ * `range` is `{last: "1h"}`, or `{from, to}` in milliseconds.
  */
 export function inRange(text, range) {
   const span = range.last ? seconds(range.last) : (range.to - range.from) / 1000;
@@ -32,45 +32,45 @@ export function inRange(text, range) {
   return text.replace(/\$timeFilter\b/g, filter).replace(/\$(?:__)?interval\b/g, interval);
 }
 
-/** Whether the time range has an effect on a text. */
+/** Returns whether a query uses `$timeFilter`. */
 export function hasRange(text) {
   return /\$timeFilter\b/.test(text);
 }
 
-/** Whether a text is a single SELECT that stores nothing, whose answer may be curves. */
+/** Returns whether a query is a single SELECT without INTO, whose result can be charted. */
 export function isSelect(text) {
   return /^\s*select\b/i.test(text) && !/;\s*\S|\binto\b/i.test(text);
 }
 
-/** Whether the names that are stored may be others after these statements. */
+/** Returns whether the statements may change the schema. */
 export function changesNames(text) {
   return /(?:^|;)\s*(?!select|show|explain)\w/i.test(text);
 }
 
-/** The statement that finds the newest point of the measurement that a SELECT reads; null if that cannot be told. */
+/** Returns a statement that finds the newest point in a SELECT's measurement, or null if there is no FROM clause. */
 export function newestPoint(text) {
   const read = FROM.exec(text)?.[1];
   return read ? `SELECT * FROM ${read} ORDER BY time DESC LIMIT 1` : null;
 }
 
-/** A measurement in a FROM clause. `policy` is empty for the default one. */
+/** Formats a measurement for a FROM clause. An empty `policy` means the default retention policy. */
 export function source(policy, measurement) {
   return `${policy ? `${identifier(policy)}.` : ""}${identifier(measurement)}`;
 }
 
-/** The statement for the curves of a field. */
+/** Returns the statement that charts a field. */
 export function fieldQuery(policy, measurement, field) {
   return `SELECT ${identifier(field)} FROM ${source(policy, measurement)} WHERE $timeFilter GROUP BY * SLIMIT 50`;
 }
 
-/** The text with a condition for a tag, or without it if it has it; null where there is no place for it. */
+/** Toggles a tag condition in a query. Returns null if the query has no `$timeFilter` to attach it to. */
 export function withTag(text, key, value) {
   const condition = ` AND ${identifier(key)} = ${literal(value)}`;
   if (text.includes(condition)) return text.replace(condition, "");
   return hasRange(text) ? text.replace("$timeFilter", () => `$timeFilter${condition}`) : null;
 }
 
-/** The same request for a terminal. */
+/** Returns the curl command that sends a query. */
 export function curlCommand(address, database, text, user) {
   const parts = ["curl -G", shellWord(`${address}/query`), database && `--data-urlencode ${shellWord(`db=${database}`)}`,
     `--data-urlencode ${shellWord(`q=${text}`)}`, user && `-u ${shellWord(user)}`];

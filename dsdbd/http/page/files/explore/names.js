@@ -1,4 +1,4 @@
-/** Asks the node for names: databases, policies, measurements, fields, tags and their values. */
+/** Fetches schema names: databases, retention policies, measurements, fields, tag keys and tag values. */
 
 import {identifier} from "../quoting.js";
 import {rows} from "../server.js";
@@ -7,7 +7,7 @@ import {containing, source} from "./influxql.js";
 const KEPT_MS = 30_000;
 const MOST_KEPT = 500;
 
-/** Names with a short memory, so that typing does not repeat questions. */
+/** Creates the schema lookups, with a short-lived cache so that typing does not repeat queries. */
 export function makeNames(signal) {
   const known = new Map();
 
@@ -27,8 +27,8 @@ export function makeNames(signal) {
     databases: () => named(ask("SHOW DATABASES"), "name"),
     policies: (database) => ask(`SHOW RETENTION POLICIES ON ${identifier(database)}`),
     /**
-     * The first `most` measurements whose name contains a text, in any case. Only fields are known by policy, so that those
-     * of one policy take longer.
+     * Returns the first `most` measurements whose name contains `text`, ignoring case. Filtering by retention policy is
+     * slower, because it requires SHOW FIELD KEYS.
      */
     async measurements(database, text, most, policy = "") {
       if (policy) {
@@ -39,7 +39,7 @@ export function makeNames(signal) {
       const like = text ? ` WITH MEASUREMENT =~ ${containing(text)}` : "";
       return named(ask(`SHOW MEASUREMENTS ON ${identifier(database)}${like} LIMIT ${most}`), "name");
     },
-    /** Fields as `{fieldKey, fieldType}`, of all policies or of one. */
+    /** Returns the fields as `{fieldKey, fieldType}`, optionally for a single retention policy. */
     fields: (database, measurement, policy = "") =>
       ask(`SHOW FIELD KEYS ON ${identifier(database)} FROM ${source(policy, measurement)}`),
     tags: (database, measurement) =>

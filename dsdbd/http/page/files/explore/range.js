@@ -1,4 +1,4 @@
-/** Chooses the time range of a query, and how often it is asked again. */
+/** The controls for a query's time range and refresh interval. */
 
 import {h, put} from "../dom.js";
 import {timeText} from "../format.js";
@@ -9,19 +9,19 @@ const LAST = [["15m", "15 min"], ["1h", "1 h"], ["6h", "6 h"], ["1d", "1 day"], 
 const LIVE_S = [["", "off"], ["5", "5 s"], ["15", "15 s"], ["60", "1 min"]];
 const DEFAULT_RANGE = {last: "1h"};
 
-/** The range that an address names. */
+/** Returns the time range that the URL parameters specify. */
 export function rangeOf({last, from, to}) {
   if (seconds(last ?? "") !== null) return {last};
   const [begin, end] = [Number(from), Number(to)];
   return from && to && begin < end ? {from: begin, to: end} : DEFAULT_RANGE;
 }
 
-/** The first and the last millisecond of a range. */
+/** Returns the start and end of a range in milliseconds. */
 export function boundsOf(range) {
   return range.last ? [Date.now() - seconds(range.last) * 1000, Date.now()] : [range.from, range.to];
 }
 
-/** `onRange(range)` and `onLive(seconds)` are called when a person chooses. */
+/** Creates the controls. `onRange(range)` and `onLive(seconds)` are called when the user changes a setting. */
 export function makeRangeBar(onRange, onLive) {
   const presets = h("select", {"aria-label": "Time range", onchange: () => {
     if (presets.value === "own") showOwn(true);
@@ -31,7 +31,7 @@ export function makeRangeBar(onRange, onLive) {
   const own = h("form", {class: "row", hidden: true, onsubmit: (event) => {
     event.preventDefault();
     const [begin, end] = [from, to].map((input) => new Date(input.value).getTime());
-    to.setCustomValidity(begin < end ? "" : "The end must be after the beginning.");
+    to.setCustomValidity(begin < end ? "" : "The end must be after the start.");
     if (to.reportValidity()) onRange({from: begin, to: end});
   }}, from, "to", to, h("button", {}, "Show"));
   to.addEventListener("input", () => to.setCustomValidity(""));
@@ -55,7 +55,7 @@ export function makeRangeBar(onRange, onLive) {
 
   return {
     element: h("div", {class: "row range"}, h("label", {}, "Last ", presets), own,
-      h("button", {type: "button", onclick: zoomOut, title: "Show twice the time"}, "Zoom out"),
+      h("button", {type: "button", onclick: zoomOut, title: "Double the time range"}, "Zoom out"),
       h("label", {}, "Refresh ", live)),
     show(next, liveS) {
       range = next;

@@ -1,4 +1,4 @@
-/** The tree of databases, policies, measurements, fields, tags and values, with a search over measurements. */
+/** The schema tree of databases, retention policies, measurements, fields and tags, with a measurement search. */
 
 import {h, notice, put} from "../dom.js";
 
@@ -7,8 +7,8 @@ const PAUSE_MS = 120;
 const NUMERIC = ["float", "integer", "unsigned", "boolean"];
 
 /**
- * `on.database(name)` is called when another one is chosen, `on.field(policy, measurement, field)` and
- * `on.value(tag, value)` when a person chooses one.
+ * Creates the tree. `on.database(name)`, `on.field(policy, measurement, field)` and `on.value(tag, value)` are called
+ * when the user selects a database, a field or a tag value.
  */
 export function makeSchema(names, database, on) {
   const search = h("input", {
@@ -17,7 +17,9 @@ export function makeSchema(names, database, on) {
   const list = h("ul", {class: "tree"});
   const element = h("section", {class: "card schema", "aria-label": "Data"}, search, list);
   let chosen = database;
-  /** The chosen policy, empty for the default one; and the one whose measurements are listed, empty for all. */
+  /**
+   * `policy` is the selected retention policy (empty for the default); `shownPolicy` filters the list (empty for all).
+   */
   let policy = "";
   let shownPolicy = "";
   let timer = 0;
@@ -31,7 +33,7 @@ export function makeSchema(names, database, on) {
       }, name),
       name === chosen && h("div", {class: "content", "aria-live": "polite"}))));
     if (!databases.length) {
-      put(list, h("li", {class: "hint"}, "No database yet. ", h("a", {href: "#"}, "Write the first point")));
+      put(list, h("li", {class: "hint"}, "No databases yet. ", h("a", {href: "#"}, "Write the first point")));
     }
     await showContent();
     return chosen;
@@ -72,27 +74,27 @@ export function makeSchema(names, database, on) {
       policy = event.target.value;
       showContent();
     };
-    return h("label", {class: "policy"}, "Policy ", h("select", {onchange: change},
+    return h("label", {class: "policy"}, "Retention policy ", h("select", {onchange: change},
       policies.map(({name, duration, default: isDefault}) => {
         const value = isDefault ? "" : name;
-        return h("option", {value, selected: policy === value}, `${name} · ${duration === "0s" ? "for ever" : duration}`);
+        return h("option", {value, selected: policy === value}, `${name} · ${duration === "0s" ? "infinite" : duration}`);
       })));
   }
 
   function measurementList(found, text) {
     if (!found.length) {
-      return h("p", {class: "hint"}, text ? `No measurement contains "${text}".` : "Nothing is stored here.");
+      return h("p", {class: "hint"}, text ? `No measurement contains "${text}".` : "No measurements.");
     }
     return [
       h("ul", {}, found.slice(0, MOST).map((name) => h("li", {},
         h("button", {
           type: "button", class: "branch", "aria-expanded": "false", onclick: (event) => open(event.currentTarget, name),
         }, name)))),
-      found.length > MOST && h("p", {class: "hint"}, `The first ${MOST}. Type to find others.`),
+      found.length > MOST && h("p", {class: "hint"}, `Showing the first ${MOST}. Type to search.`),
     ];
   }
 
-  /** Opens or closes a measurement; opening shows the curves of its first number. */
+  /** Expands or collapses a measurement. Expanding it also charts its first numeric field. */
   async function open(branch, measurement) {
     const isOpen = branch.getAttribute("aria-expanded") === "true";
     branch.setAttribute("aria-expanded", String(!isOpen));
@@ -123,9 +125,9 @@ export function makeSchema(names, database, on) {
     if (branch.getAttribute("aria-expanded") !== "true" || branch.nextSibling) return;
     branch.after(h("ul", {},
       values.slice(0, MOST).map((value) => h("li", {}, h("button", {
-        type: "button", class: "leaf", title: "Only this value, or all again", onclick: () => on.value(tag, value),
+        type: "button", class: "leaf", title: "Toggle a filter on this value", onclick: () => on.value(tag, value),
       }, value || '""'))),
-      values.length > MOST && h("li", {class: "hint"}, `The first ${MOST} values.`)));
+      values.length > MOST && h("li", {class: "hint"}, `Showing the first ${MOST} values.`)));
   }
 
   search.addEventListener("input", () => {

@@ -1,4 +1,4 @@
-/** Reads the first rows of an answer, however long it is, and shows them. */
+/** Reads and displays the first rows of a result of any size. */
 
 import {h} from "../dom.js";
 import {counted} from "../format.js";
@@ -8,8 +8,8 @@ import {ServerError, parseExact, sendQuery, warningsOf} from "../server.js";
 export const MOST_ROWS = 1000;
 
 /**
- * The results with their first rows, and whether there are more. The rest is never sent: the request ends when enough
- * rows are there. Throws ServerError for the first statement that failed.
+ * Returns the first rows of the results, and whether there are more. The request is aborted once enough rows have
+ * arrived. Throws ServerError for the first statement that failed.
  */
 export async function firstRows(text, {signal, ...params}) {
   const reading = partOf(signal);
@@ -57,7 +57,7 @@ async function* lines(response) {
   if (rest.trim()) yield rest;
 }
 
-/** Tables with the same columns become one, with a column for each tag. */
+/** Returns the tables for a result. Series with the same columns share a table, which has a column for each tag. */
 export function tables({series}) {
   const groups = new Map();
   for (const one of series) {

@@ -1,11 +1,11 @@
-/** How programs reach this node: texts to copy, with its own address. */
+/** Copyable snippets that show how to connect clients to this node. */
 
 import {apiAddress} from "../address.js";
 import {h, snippet} from "../dom.js";
 import {userName} from "../login.js";
 import {shellWord} from "../quoting.js";
 
-/** The commands that write a first point and read it; `database` is made where `isNew`. */
+/** Returns the commands that write a first point. If `isNew` is true, they also create `database`. */
 export function firstPoint(database, isNew) {
   const user = userName();
   const curl = `curl${user ? ` -u ${shellWord(user)}` : ""}`;
@@ -27,13 +27,13 @@ export function connections() {
   return h("section", {class: "connect", "aria-labelledby": "connect"},
     h("h2", {id: "connect"}, "Connect"),
     h("div", {class: "cards"},
-      way("Telegraf", "In telegraf.conf. It creates the database itself.", telegraf.join("\n")),
-      way("Grafana", ["Add a data source ", h("b", {}, "InfluxDB"), " with the query language ", h("b", {}, "InfluxQL"),
+      way("Telegraf", "Add this to telegraf.conf. Telegraf creates the database automatically.", telegraf.join("\n")),
+      way("Grafana", ["Add an ", h("b", {}, "InfluxDB"), " data source with the query language ", h("b", {}, "InfluxQL"),
         `, a database${user ? ", user and password" : ""}, and this URL:`], address),
-      way("Shell", "Queries, the state of the cluster, and what it does now.", `dsdb${host}${login}`),
-      way("Data of InfluxDB 1.x", "Copies everything while the old server goes on working; put its address at the end.",
+      way("CLI", "Run queries, and check the cluster's status and activity.", `dsdb${host}${login}`),
+      way("Import from InfluxDB 1.x", "Copies all data while the old server keeps running. Put its address last.",
         `dsdb import${host}${login} http://influxdb:8086`),
-      way("Your own program", ["Client libraries for InfluxDB 1.x work as they are. Over HTTP, a point is a line:"],
+      way("Your application", ["InfluxDB 1.x client libraries work unchanged. You can also send line protocol:"],
         firstPoint("mydb", false))));
 }
 

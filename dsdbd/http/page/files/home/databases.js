@@ -7,25 +7,25 @@ import {INTERNAL} from "./facts.js";
 
 const GO_UNITS_S = {h: 3600, m: 60, s: 1};
 
-/** The table of the databases whose names contain `part`, in any case; `contents` has what is known of them. */
+/** Returns a table of the databases whose names contain `part`, ignoring case. `contents` holds their details. */
 export function databaseTable(names, contents, part) {
   const found = names.filter((name) => name.toLowerCase().includes(part.toLowerCase()));
   if (!found.length) return h("p", {class: "hint"}, `No database has "${part}" in its name.`);
   return h("div", {class: "scroll databases"}, h("table", {},
     h("thead", {}, h("tr", {}, h("th", {scope: "col"}, "Database"), h("th", {scope: "col", class: "number"}, "Measurements"),
-      h("th", {scope: "col"}, "Keeps points"))),
+      h("th", {scope: "col"}, "Retention"))),
     h("tbody", {}, found.map((name) => h("tr", {"data-key": name},
       h("td", {class: "text"}, h("a", {href: addressOf("explore", {db: name})}, name),
-        name === INTERNAL && h("span", {class: "hint"}, " the nodes’ own figures")),
+        name === INTERNAL && h("span", {class: "hint"}, " internal statistics")),
       h("td", {class: "number"}, wholeNumber(contents.get(name)?.measurements)),
       h("td", {}, retention(contents.get(name)?.policies)))))));
 }
 
-/** How long the default policy keeps points, and how many other policies there are. */
+/** Describes the duration of the default retention policy, and the number of other retention policies. */
 export function retention(policies) {
   if (!policies) return "–";
   const policy = policies.find((one) => one.default) ?? policies[0];
-  if (!policy) return "no policy";
+  if (!policy) return "no retention policy";
   const others = policies.length - 1;
   return `${kept(policy.duration)}${others ? `, and ${counted(others, "other policy", "other policies")}` : ""}`;
 }
@@ -33,5 +33,5 @@ export function retention(policies) {
 function kept(text) {
   const parts = [...text.matchAll(/(\d+)([hms])/g)];
   const seconds = parts.reduce((sum, [, number, unit]) => sum + Number(number) * GO_UNITS_S[unit], 0);
-  return seconds ? duration(seconds) : "for ever";
+  return seconds ? duration(seconds) : "infinite";
 }

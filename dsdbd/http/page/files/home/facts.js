@@ -1,28 +1,28 @@
-/** Asks what the first page tells: databases, and the node with its cluster. */
+/** Fetches the data for the Start view: the databases, and the status of the node and its cluster. */
 
 import {identifier} from "../quoting.js";
 import {getHealth, getJson, readableDatabases, resultsOf, rows, rowsOf} from "../server.js";
 
-/** The nodes' own figures, which are nobody's data; the last in the list. */
+/** The database of the nodes' internal statistics, which is listed last. */
 export const INTERNAL = "_internal";
-/** Databases of which more than the name is asked for. */
+/** The maximum number of databases for which details are fetched. */
 const MOST = 500;
-/** Databases in a request; one about all of them would be among the slow queries. */
+/** The number of databases per request. A single request for all of them would be listed as a slow query. */
 const TOGETHER = 40;
 
-/** The names of the databases, in the order of the list. */
+/** Returns the database names in display order. */
 export async function askNames(signal) {
   return (await rows("SHOW DATABASES", {signal})).map(({name}) => name).sort((one, other) =>
     (one === INTERNAL) - (other === INTERNAL) || one.localeCompare(other, undefined, {numeric: true}));
 }
 
 /**
- * What databases have, by name: `{measurements, policies}`, a number and a list of `{name, duration, replicaN, default}`.
- * Those that the person may not read are missing, and those that were dropped meanwhile.
+ * Returns a map from database name to `{measurements, policies}`: a count and a list of `{name, duration, replicaN,
+ * default}`. Databases that the user may not read, or that were dropped in the meantime, are omitted.
  */
 export async function askContents(names, isAdministrator, signal) {
   const open = new Set(isAdministrator ? names : await readableDatabases(signal));
-  // One statement without its right would have all refused.
+  // A single unauthorized statement would cause the whole request to be rejected.
   const readable = names.filter((name) => open.has(name)).slice(0, MOST);
   const known = new Map();
   for (let at = 0; at < readable.length; at += TOGETHER) {
@@ -43,8 +43,8 @@ async function addContents(known, names, signal) {
 }
 
 /**
- * The node as `{health, uptime_s, status}`: what /health says, the time since its start, and the state of the cluster.
- * The latter two are null for people who are no administrators.
+ * Returns `{health, uptime_s, status}`: the /health document, the node's uptime and the cluster status. The last two
+ * are null unless the user is an administrator.
  */
 export async function askNode(isAdministrator, signal) {
   const health = await getHealth(signal);

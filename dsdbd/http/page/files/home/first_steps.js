@@ -1,4 +1,4 @@
-/** What a newcomer is asked to do first: create an administrator where the node wants one, then write a point. */
+/** The first steps for a new user: create an administrator if one is required, then write a point. */
 
 import {addressOf} from "../address.js";
 import {h, notice, put, snippet} from "../dom.js";
@@ -8,13 +8,13 @@ import {query, write} from "../server.js";
 import {firstPoint} from "./connect.js";
 import {DATABASE, QUERY, sampleLines, SPAN} from "./sample.js";
 
-/** The form for the first user of a cluster that asks for logins and has none. `onDone` is called when there is one. */
+/** Returns the form that creates the first administrator. `onDone` is called once that user exists. */
 export function administratorForm(onDone) {
   const name = h("input", {name: "user", autocomplete: "username", required: true, value: "admin"});
   const password = h("input", {name: "password", type: "password", autocomplete: "new-password", required: true});
   const answer = h("div", {"aria-live": "polite"});
   return h("section", {class: "card"}, h("h2", {}, "Create the first administrator"),
-    h("p", {}, "This cluster asks for users, and has none yet. The first one may do everything, and creates the others."),
+    h("p", {}, "Authentication is enabled, but no users exist yet. The administrator can create other users."),
     h("form", {class: "row", onsubmit: async (event) => {
       event.preventDefault();
       put(answer);
@@ -32,16 +32,16 @@ export function administratorForm(onDone) {
     answer);
 }
 
-/** The invitation to write a first point. `empty` is a database that has none, if there is one. */
+/** Returns the prompt to write a first point. `empty` is the name of an empty database, if there is one. */
 export function invitation(empty, isAdministrator) {
   if (!isAdministrator && !empty) {
-    return h("section", {class: "card"}, h("h2", {}, "Nothing is stored yet that you may see"),
-      h("p", {}, "Your user may not create databases. Ask an administrator to create one and to give you rights to it."));
+    return h("section", {class: "card"}, h("h2", {}, "You do not have access to any data yet"),
+      h("p", {}, "Your user may not create databases. Ask an administrator to create one and grant you access."));
   }
   return h("section", {class: "card"}, h("h2", {}, "Write the first point"),
     h("p", {}, "Nothing is stored yet. In a terminal:"),
     snippet(firstPoint(empty ?? "mydb", !empty), "Commands that write a point"),
-    h("p", {class: "hint"}, "This page shows it within seconds."),
+    h("p", {class: "hint"}, "The point appears on this page within seconds."),
     isAdministrator && sampleButton());
 }
 
@@ -60,7 +60,7 @@ function sampleButton() {
     }
   }}, "Write sample data");
   return [
-    h("p", {}, "Or look around first: six hours of weather and of the load of two machines, in a database ",
+    h("p", {}, "Or explore six hours of sample weather and server load data first, in a database named ",
       h("code", {}, DATABASE), " that you can drop afterwards."),
     button, answer,
   ];

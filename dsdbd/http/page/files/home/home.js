@@ -1,4 +1,4 @@
-/** Start: this node, its databases, and how to write and connect. */
+/** The Start view: this node, its databases, and how to write data and connect clients. */
 
 import {h, notice, put} from "../dom.js";
 import {duration} from "../format.js";
@@ -10,10 +10,10 @@ import {askContents, askNames, askNode, INTERNAL} from "./facts.js";
 import {administratorForm, invitation} from "./first_steps.js";
 
 const REFRESH_S = 4;
-/** What took a second to ask is not asked for again within two hundred, so that an open page costs next to nothing. */
+/** Details that took one second to fetch are not refetched for 200 seconds, so an open page adds almost no load. */
 const PAUSE_FACTOR = 200;
 const NO_ADMINISTRATOR = "create admin user first";
-/** From so many databases on there is a field to search them. */
+/** The number of databases at which the search box is shown. */
 const MANY = 12;
 const PROBLEMS = 3;
 
@@ -40,7 +40,7 @@ export function show(root, params, signal) {
     renew(list, databaseTable(names, contents, search.value));
   }
 
-  /** Fills the place of the first steps when they are others, so that a half-written form stays. */
+  /** Replaces the first-steps section only if its kind has changed, so that a partly filled form is preserved. */
   function showFirst(kind, make) {
     if (kind !== shown) put(first, make());
     shown = kind;
@@ -89,8 +89,8 @@ function nodeSentences({health, status, uptime_s: uptime}) {
   const isWell = health.status === "pass";
   const nodes = status?.nodes ?? [];
   const up = nodes.filter(({state}) => state === "up").length;
-  // Most other problems follow from a node that is down.
-  const isDown = (problem) => problem.includes("does not answer");
+  // List unreachable nodes first, because they cause most other problems. Older nodes report "does not answer".
+  const isDown = (problem) => problem.includes("is unreachable") || problem.includes("does not answer");
   const problems = [...status?.problems ?? []].sort((one, other) => isDown(other) - isDown(one));
   const parts = [
     isWell && health.message, `DSDB ${health.dsdb_version}`, uptime !== null && `started ${duration(uptime)} ago`,
@@ -99,6 +99,6 @@ function nodeSentences({health, status, uptime_s: uptime}) {
   return [
     h("p", {}, parts.filter(Boolean).join(" · ")),
     !isWell && notice("warning", (problems.length ? problems : [health.message]).slice(0, PROBLEMS)
-      .map((problem) => h("div", {}, problem)), h("a", {href: "#cluster"}, "What to do")),
+      .map((problem) => h("div", {}, problem)), h("a", {href: "#cluster"}, "View details")),
   ];
 }

@@ -1,7 +1,7 @@
-/** Makes believable points to try things out: the weather of three places, and the load of two machines. Pure. */
+/** Generates realistic sample data: the weather in three cities and the load of two hosts. Has no side effects. */
 
 export const DATABASE = "sample";
-/** What Explore shows of them first. */
+/** The query that the Explore view initially runs on the sample data. */
 export const QUERY = 'SELECT "temperature" FROM "weather" WHERE $timeFilter GROUP BY "place"';
 export const SPAN = "6h";
 
@@ -19,7 +19,7 @@ const MACHINES = [
   {host: "db1", role: "database", busy: 41, memory: 11.8e9, jobEvery_s: 5400},
 ];
 
-/** Line protocol for the six hours before `now_s`, with times in seconds. */
+/** Returns line protocol for the six hours before `now_s`, with timestamps in seconds. */
 export function sampleLines(now_s) {
   const lines = [];
   const from_s = now_s - SPAN_S;
@@ -43,7 +43,7 @@ function weather({place, country, mean, swing, pressure, wind}, seed, time) {
 }
 
 function load({host, role, busy, memory, jobEvery_s}, seed, time) {
-  // A job begins on the hour, and its load fades within minutes.
+  // A job starts periodically, and its load decays within minutes.
   const job = 45 * Math.exp(-(time % jobEvery_s) / 400);
   const cpu = Math.min(Math.max(busy + job + 12 * drift(seed, time / 1200) + 3 * noise(seed + 1, time / 10), 1), 100);
   const used = memory * (1 + 0.08 * drift(seed + 2, time / 5400) + job / 600);
@@ -51,12 +51,12 @@ function load({host, role, busy, memory, jobEvery_s}, seed, time) {
   return `machine,host=${host},role=${role} cpu=${cpu.toFixed(1)},memory=${Math.round(used)}i,requests=${requests}i ${time}`;
 }
 
-/** A smooth curve that looks like nature's: slow waves with smaller, faster ones on them. */
+/** Returns natural-looking noise: slow waves overlaid with smaller, faster ones. */
 function drift(seed, at) {
   return noise(seed, at) + 0.5 * noise(seed + 17, at * 2.3) + 0.25 * noise(seed + 31, at * 5.1);
 }
 
-/** Between -1 and 1, with the same value each time; neighbours are joined smoothly. */
+/** Returns deterministic, smoothly interpolated noise between -1 and 1. */
 function noise(seed, at) {
   const left = Math.floor(at);
   const part = at - left;

@@ -1,16 +1,16 @@
-/** Reads the answer of /cluster/status?activity=1: what all nodes do together. Pure. */
+/** Aggregates the activity of all nodes from the /cluster/status?activity=1 response. Has no side effects. */
 
-/** Those nodes that tell what they do. */
+/** Returns the nodes that reported their activity. */
 function activeNodes(status) {
   return status.nodes.filter((node) => node.activity);
 }
 
-/** A figure of all nodes added up. */
+/** Returns the sum of a statistic over all nodes. */
 export function total(status, name) {
   return activeNodes(status).reduce((sum, node) => sum + node.activity[name], 0);
 }
 
-/** The running queries of all nodes, the longest first, each with its `node` and a `key`. */
+/** Returns the running queries of all nodes, longest first, each with its `node` and a unique `key`. */
 export function runningQueries(status) {
   return activeNodes(status)
     .flatMap((node) => node.activity.oldest_queries.map((query) => queryOf(query, node.tcp_addr)))
@@ -21,7 +21,7 @@ function queryOf(query, node) {
   return {...query, node, key: `${node} ${query.qid}`};
 }
 
-/** The slow queries of the last hour of all nodes, the slowest first; `began` in milliseconds. */
+/** Returns all nodes' slow queries from the last hour, slowest first. `began` is in milliseconds. */
 export function slowQueries(status) {
   return activeNodes(status)
     .flatMap((node) => (node.activity.slow_queries ?? []).map((query) => ({
@@ -32,8 +32,8 @@ export function slowQueries(status) {
 }
 
 /**
- * The same as `runningQueries` from the rows of SHOW QUERIES, which people ask who are no administrators; without the
- * question itself.
+ * Converts SHOW QUERIES rows, which non-administrators use, to the format of `runningQueries`. The SHOW QUERIES
+ * statement itself is omitted.
  */
 export function ownQueries(rows) {
   return rows.filter((row) => row.qid && !/^SHOW QUERIES\b/i.test(row.query)).map((row) => queryOf({
@@ -41,7 +41,7 @@ export function ownQueries(rows) {
   }, row.host ?? ""));
 }
 
-/** Points per second by name, added up over the nodes, the highest first. `list` is "measurements" or "senders". */
+/** Returns write rates by name, summed over all nodes, highest first. `list` is "measurements" or "senders". */
 export function rates(status, list) {
   const sums = new Map();
   for (const node of activeNodes(status)) {
@@ -55,8 +55,8 @@ export function rates(status, list) {
 }
 
 /**
- * What to show of a list that a user is pointing at, copying from or has the focus in: nothing moves or vanishes;
- * what is gone stays, marked as `gone`, and what is new stands below.
+ * Updates a list that the user is interacting with, without moving or removing entries. Entries that have disappeared
+ * are marked as `gone`, and new entries are appended.
  */
 export function inPlace(before, now) {
   const left = new Map(now.map((one) => [one.key, one]));

@@ -1,4 +1,4 @@
-/** The card of curves, with the choice of their time range. */
+/** The card with the node statistics charts and their time range selector. */
 
 import {makeChart} from "../charts/chart.js";
 import {timeExtent} from "../charts/curves.js";
@@ -9,8 +9,8 @@ import {CHARTS, curvesByChart, RANGES, statements} from "./history.js";
 const HEIGHT = 150;
 
 /**
- * `range` is that of the address; `onRange(name)` is called when a person chooses another one. `refresh()` asks for the
- * figures if they may be new.
+ * Creates the charts. `range` is the initial time range from the URL, and `onRange(name)` is called when the user
+ * selects another. The returned `refresh()` reloads the statistics if new data may be available.
  */
 export function makeHistory(range, onRange, signal) {
   const trouble = h("div", {"aria-live": "polite"});
@@ -36,11 +36,11 @@ export function makeHistory(range, onRange, signal) {
     try {
       const results = await query(statements(asked), {epoch: "ms", signal});
       if (signal.aborted) return;
-      // Another range was chosen meanwhile.
+      // The user selected another range during the request.
       if (asked !== range) return refresh();
       const curves = curvesByChart(results);
       const isEmpty = curves.every((one) => !one.length);
-      // The first figures of a new node are shown at once.
+      // Keep polling while there is no data, so that a new node's first statistics appear promptly.
       due = isEmpty ? 0 : Date.now() + RANGES[asked].refresh_s * 1000;
       const extent = timeExtent(curves.flat());
       grid.hidden = isEmpty;
@@ -54,17 +54,17 @@ export function makeHistory(range, onRange, signal) {
       } else if (error.status === 403) {
         due = Infinity;
         grid.hidden = true;
-        put(trouble, notice("info", "Your user may not read the nodes’ figures. An administrator can allow it: ",
+        put(trouble, notice("info", "Your user may not read the node statistics. An administrator can grant access: ",
           h("code", {}, 'GRANT READ ON "_internal" TO …')));
       } else put(trouble, notice("warning", error.message));
     }
   }
-  const title = h("div", {class: "row title"}, h("h2", {}, "The nodes over time"), choice);
+  const title = h("div", {class: "row title"}, h("h2", {}, "Node history"), choice);
   return {element: h("section", {class: "card"}, title, trouble, grid), refresh};
 }
 
 function noFigures() {
   return notice("info",
-    "No node has stored figures in this time. The first ones come within 20 seconds of a start; if they do not, ",
-    h("code", {}, "store-enabled"), " is false in ", h("code", {}, "[monitor]"), " of the configuration.");
+    "No statistics in this time range. They appear within 20 seconds of startup, unless ",
+    h("code", {}, "store-enabled"), " is false in ", h("code", {}, "[monitor]"), ".");
 }

@@ -1,8 +1,8 @@
-/** The figures that the nodes store of themselves, as curves. Pure. */
+/** Defines the charts of the statistics that nodes store in `_internal`. Has no side effects. */
 
 import {bytes, duration, shortNumber} from "../format.js";
 
-/** Time ranges, with the width of a bucket and the seconds after which it is worth asking again. */
+/** The selectable time ranges, each with its bucket width and its refresh interval in seconds. */
 export const RANGES = {
   "15m": {label: "15 min", bucket: "10s", refresh_s: 30},
   "1h": {label: "1 h", bucket: "30s", refresh_s: 60},
@@ -14,24 +14,24 @@ const perSecond = (field) => `non_negative_derivative(last("${field}"), 1s)`;
 const growth = (field) => `non_negative_difference(last("${field}"))`;
 const mean = (sum, count) => `${growth(sum)} / ${growth(count)} / 1000000000`;
 const rate = (value) => shortNumber(value);
-/** A time of nothing is that of no request. */
+/** A latency of zero means that there were no requests, so it is drawn as a gap. */
 const noZero = (value) => value || null;
 
-/** What an on-call engineer looks at first, in this order. */
+/** The charts, in the order in which an on-call engineer needs them. */
 export const CHARTS = [
   {title: "Points per second", from: "httpd", value: perSecond("pointsWrittenOK"), format: rate},
   {title: "Queries per second", from: "httpd", value: perSecond("queryReq"), format: rate},
   {title: "Failed requests per second", from: "httpd", value: perSecond("serverError"), format: rate},
-  {title: "Time of a write", from: "httpd", value: mean("writeReqDurationNs", "writeReq"), format: duration, read: noZero},
-  {title: "Time of a query", from: "httpd", value: mean("queryReqDurationNs", "queryReq"), format: duration, read: noZero},
-  {title: "Processor, in cores", from: "process", value: perSecond("processorSeconds"), format: rate},
+  {title: "Write latency", from: "httpd", value: mean("writeReqDurationNs", "writeReq"), format: duration, read: noZero},
+  {title: "Query latency", from: "httpd", value: mean("queryReqDurationNs", "queryReq"), format: duration, read: noZero},
+  {title: "CPU usage (cores)", from: "process", value: perSecond("processorSeconds"), format: rate},
   {title: "Memory", from: "runtime", value: 'last("Alloc")', format: bytes},
-  {title: "Free space for data", from: "disk", value: 'last("free")', format: bytes, where: `"directory" = 'data' AND `},
-  {title: "Hints that wait for nodes", from: "handoff", value: 'last("bytes")', format: bytes},
+  {title: "Free disk space", from: "disk", value: 'last("free")', format: bytes, where: `"directory" = 'data' AND `},
+  {title: "Queued hints", from: "handoff", value: 'last("bytes")', format: bytes},
 ];
 const SOURCES = [...new Set(CHARTS.map((chart) => chart.from))];
 
-/** One statement for each measurement. The buckets end now, so that the last one is as full as the others. */
+/** Returns one statement per measurement. Buckets are aligned to now(), so that the last bucket is complete. */
 export function statements(range) {
   return SOURCES.map((source) => {
     const charts = CHARTS.filter((chart) => chart.from === source);
@@ -41,7 +41,7 @@ export function statements(range) {
   }).join("; ");
 }
 
-/** The curves of each chart, one for each node. */
+/** Returns the lines of each chart, one per node. */
 export function curvesByChart(results) {
   const all = results.flatMap((result) => result.series ?? []);
   return CHARTS.map((chart) => all.filter((series) => series.name === chart.from).map((series) => {
@@ -51,7 +51,7 @@ export function curvesByChart(results) {
   }));
 }
 
-/** A curve that is broken where a node stored nothing for a while. */
+/** Returns a line that has gaps for the periods in which a node stored no statistics. */
 function withGaps(name, times, values) {
   const step = Math.min(...times.slice(1).map((time, at) => time - times[at]));
   const curve = {name, times: [], values: []};

@@ -1,4 +1,4 @@
-/** What the nodes do now: queries, writers, and their own figures. */
+/** The Now view: current queries, writers and node statistics. */
 
 import {noteAddress} from "../address.js";
 import {h, notice, put} from "../dom.js";
@@ -21,8 +21,8 @@ export function show(root, params, signal) {
   const running = makeRunningQueries(() => refresh());
   const slow = makeSlowQueries();
   const card = (title, ...content) => h("section", {class: "card"}, h("h2", {}, title), ...content);
-  const forAdministrators = [card("Slow queries of the last hour", slow.element), card("Nodes", parts.nodes),
-    h("div", {class: "cards"}, card("Most written measurements", parts.measurements), card("Writers", parts.writers))];
+  const forAdministrators = [card("Slow queries in the last hour", slow.element), card("Nodes", parts.nodes),
+    h("div", {class: "cards"}, card("Top measurements", parts.measurements), card("Top writers", parts.writers))];
   const range = params.last in RANGES ? params.last : "1h";
   const history = makeHistory(range, (last) => {
     noteAddress("now", {last});
@@ -61,9 +61,9 @@ export function show(root, params, signal) {
   async function work() {
     try {
       await ask();
-      put(trouble, !isAdministrator && notice("info", "These are the queries in databases that you may read. "
-        + "Those of others, and what the nodes do, are for administrators."));
-      // Afterwards, so that the page's own question is not among the running queries.
+      put(trouble, !isAdministrator && notice("info", "Only queries on databases that you may read are shown. "
+        + "Other queries and node activity are visible only to administrators."));
+      // Refresh the charts last, so that their query is not listed among the running queries.
       await history.refresh();
     } catch (error) {
       if (!signal.aborted && error.name !== "AbortError") put(trouble, notice("warning", error.message));
@@ -72,7 +72,7 @@ export function show(root, params, signal) {
   const refresh = repeat(signal, REFRESH_S, work);
 }
 
-/** SHOW QUERIES wants a database that the person may read. */
+/** Runs SHOW QUERIES as a non-administrator, which requires a database that the user may read. */
 async function askOwn(signal) {
   const [db] = await readableDatabases(signal);
   return db === undefined ? [] : rows("SHOW QUERIES", {db, signal});

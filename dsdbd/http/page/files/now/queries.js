@@ -7,18 +7,18 @@ import {renew} from "../renew.js";
 import {query} from "../server.js";
 import {inPlace} from "./activity.js";
 
-/** A list that a user holds grows to this length; then it is renewed all the same. */
+/** A list that the user is interacting with can grow to this length before it is refreshed anyway. */
 const MOST_HELD = 300;
 const SLOW_SHOWN = 10;
 
-/** Whether a user points at an element, has the focus in it, or has selected text of it. */
+/** Returns whether the user is hovering over an element, has the focus in it, or has selected text in it. */
 function isHeld(element) {
   const selection = getSelection();
   return element.matches(":hover") || element.contains(document.activeElement)
     || (!selection.isCollapsed && selection.getRangeAt(0).intersectsNode(element));
 }
 
-/** A list of queries that stands still while a user holds it; `fill(queries)` makes its content. */
+/** Creates a query list that keeps its order while the user interacts with it. `fill(queries)` renders the content. */
 function makeList(fill) {
   const element = h("div", {});
   let shown = [];
@@ -31,7 +31,7 @@ function makeList(fill) {
   };
 }
 
-/** The running queries, with a button that ends each. `onEnd` is called when one was told to end. */
+/** Creates the list of running queries, each with a Kill button. `onEnd` is called after a kill request. */
 export function makeRunningQueries(onEnd) {
   const answer = h("div", {"aria-live": "polite"});
 
@@ -40,30 +40,30 @@ export function makeRunningQueries(onEnd) {
       await query(`KILL QUERY ${qid}${node ? ` ON ${identifier(node)}` : ""}`);
       put(answer);
     } catch (error) {
-      put(answer, h("p", {class: "hint"}, `Query ${qid} could not be ended: ${error.message}`));
+      put(answer, h("p", {class: "hint"}, `Query ${qid} could not be killed: ${error.message}`));
     }
     onEnd();
   }
 
   const list = makeList((queries) => queries.length
-    ? table(["Runs for", "Query", "Database", "By", "Node", ""], queries, (one) => [
+    ? table(["Duration", "Query", "Database", "Client", "Node", ""], queries, (one) => [
       cell(one.gone ? "ended" : one.duration ?? duration(one.duration_s), "number"), ...about(one),
       cell(h("button", {
         type: "button", class: "danger", disabled: Boolean(one.gone || one.killed), onclick: () => end(one),
-        "aria-label": `End query ${one.qid}`,
-      }, one.killed && !one.gone ? "Ending" : "End"), "action"),
+        "aria-label": `Kill query ${one.qid}`,
+      }, one.killed && !one.gone ? "Killing" : "Kill"), "action"),
     ])
     : h("p", {class: "hint"}, "No query is running."));
   return {element: h("div", {}, answer, list.element), update: list.update};
 }
 
-/** The slow queries of the last hour; a button shows those below the first ones. */
+/** Creates the list of the last hour's slow queries, with a button that expands it to show all of them. */
 export function makeSlowQueries() {
   let most = SLOW_SHOWN;
   let last = [];
   const list = makeList((queries) => [
     queries.length
-      ? table(["Took", "Query", "Database", "By", "Node", "Began", "Ended"], queries.slice(0, most), (one) => [
+      ? table(["Duration", "Query", "Database", "Client", "Node", "Start", "Outcome"], queries.slice(0, most), (one) => [
         cell(duration(one.duration_s), "number"), ...about(one), cell(timeText(Math.round(one.began)).slice(11, 19)),
         cell(one.ended, one.ended === "done" ? "text" : "warn"),
       ])
@@ -82,7 +82,7 @@ export function makeSlowQueries() {
 }
 
 function table(titles, queries, cells) {
-  // The roles are those of the elements, which lose them on a phone, where a row is a card.
+  // The roles are explicit because the elements lose their implicit roles on narrow screens, where rows become cards.
   return h("table", {class: "queries", role: "table"},
     h("thead", {role: "rowgroup"}, h("tr", {role: "row"}, titles.map((title, at) =>
       h("th", {scope: "col", role: "columnheader", class: !at && "number"}, title)))),

@@ -1,4 +1,4 @@
-/** The tables of the nodes' load, and of who writes what. */
+/** The tables of node load and of write rates by measurement and by writer. */
 
 import {addressOf} from "../address.js";
 import {bar, h} from "../dom.js";
@@ -7,7 +7,7 @@ import {identifier} from "../quoting.js";
 
 const SHOWN = 10;
 const FULL = 0.9;
-const COLUMNS = ["Node", "Processor", "Memory", "Points/s", "Writes/s", "Queries/s"];
+const COLUMNS = ["Node", "CPU", "Memory", "Points/s", "Writes/s", "Queries/s"];
 
 export function loadTable(status) {
   return h("div", {class: "scroll"}, h("table", {class: "load"},
@@ -15,7 +15,7 @@ export function loadTable(status) {
     h("tbody", {}, status.nodes.map((node) => h("tr", {"data-key": node.tcp_addr},
       h("td", {class: "text"},
         h("a", {class: `state ${stateOf(node)}`, href: "#cluster", title: node.message || null}, node.tcp_addr)),
-      node.activity ? load(node.activity) : h("td", {colspan: COLUMNS.length - 1}, node.message || "does not answer"))))));
+      node.activity ? load(node.activity) : h("td", {colspan: COLUMNS.length - 1}, node.message || "unreachable"))))));
 }
 
 function stateOf(node) {
@@ -41,9 +41,9 @@ function curvesOf(database, measurement) {
   return addressOf("explore", {db: database, q, last: "15m"});
 }
 
-/** The first names by points per second, measurements with a link to their data. */
+/** Returns a table of the highest write rates. Measurements link to their data. */
 export function rateTable(rates, title) {
-  if (!rates.length) return h("p", {class: "hint"}, "Nobody has written in the last ten seconds.");
+  if (!rates.length) return h("p", {class: "hint"}, "No writes in the last ten seconds.");
   return h("table", {class: "rates"},
     h("thead", {}, h("tr", {}, h("th", {scope: "col", class: "number"}, "Points/s"), h("th", {scope: "col"}, title))),
     h("tbody", {}, rates.slice(0, SHOWN).map(({database, name, points}) => h("tr", {},

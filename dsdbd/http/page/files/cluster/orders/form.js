@@ -1,4 +1,4 @@
-/** Orders that move shards: first what one would do, then the button that does it. */
+/** The form for cluster operations, which shows a preview before an operation can be started. */
 
 import {h, notice, put} from "../../dom.js";
 import {postJson} from "../../server.js";
@@ -7,17 +7,20 @@ import {planned} from "./plan.js";
 import {runningOrder} from "./run.js";
 
 const ORDERS = {
-  add: ["Give a node its share", "It takes the copies that shards are missing, and its share of the others."],
-  drain: ["Drain a node", "All its copies go to other nodes. It stays in the cluster and gets no new shards."],
-  replace: ["Replace a node", "All copies of a node, dead or alive, go to another one. Then it leaves the cluster."],
-  remove: ["Remove a node", "All its copies go to other nodes. Then it leaves the cluster, and its vote with it."],
-  cancel: ["End a drain or an addition", "The node serves again. Copies from it and to it end; what has moved stays."],
-  rebalance: ["Rebalance", "Copies go from nodes that hold much to nodes that hold little."],
-  pause: ["Pause a node", "Nothing is copied or reported because it is away for maintenance. It gets no new shards."],
-  resume: ["End a pause", "The node is missed again when it is away."],
+  add: ["Move shards to a new node", "The node receives any missing replicas and its share of the existing ones."],
+  drain: ["Drain a node", "Moves all replicas to other nodes. The node remains a member but receives no new shards."],
+  replace: ["Replace a node", "Moves all replicas of a running or failed node to a new node, then removes the old one."],
+  remove: ["Remove a node", "Moves all replicas to other nodes, then removes the node from the cluster and as a voter."],
+  cancel: ["Cancel a drain or add", "Returns the node to service and stops its transfers. Completed moves are kept."],
+  rebalance: ["Rebalance", "Moves replicas from the fullest nodes to the emptiest."],
+  pause: ["Pause a node", "For maintenance: downtime triggers no transfers or warnings, and it gets no new shards."],
+  resume: ["Resume a node", "Ends the pause. Downtime of the node is treated as a failure again."],
 };
 
-/** The form: `{element, update(status), choose(op, node)}`. `refresh` is called when an order has changed something. */
+/**
+ * Returns the form as `{element, update(status), choose(op, node)}`. `refresh` is called after an operation makes a
+ * change.
+ */
 export function orderForm(signal, refresh) {
   let status = null;
   const op = h("select", {id: "order-op", onchange: changed},
@@ -33,9 +36,9 @@ export function orderForm(signal, refresh) {
   const result = h("div", {class: "plan", "aria-live": "polite"});
   const runs = h("div", {});
   let busy = false;
-  const look = h("button", {class: "primary", "aria-describedby": "order-help"}, "See what it would do");
-  const fields = h("div", {class: "row"}, h("label", {}, "Order ", op), nodeLabel, toLabel, timeLabel, look);
-  const alone = h("p", {}, "Shards can be moved here as soon as there is a second node.");
+  const look = h("button", {class: "primary", "aria-describedby": "order-help"}, "Preview");
+  const fields = h("div", {class: "row"}, h("label", {}, "Operation ", op), nodeLabel, toLabel, timeLabel, look);
+  const alone = h("p", {}, "You can move shards here once the cluster has a second node.");
   const element = h("form", {class: "orders", onsubmit: (event) => { event.preventDefault(); plan(); }},
     alone, fields, help, result, runs);
 
@@ -70,7 +73,7 @@ export function orderForm(signal, refresh) {
     }
   }
 
-  /** Several orders may run at once. */
+  /** Starts an operation. Several operations can run concurrently. */
   function run(asked) {
     const name = asked.node ? `${ORDERS[asked.op][0]}: ${nodeName(status, asked.node)}` : ORDERS[asked.op][0];
     put(result);
@@ -98,7 +101,7 @@ export function orderForm(signal, refresh) {
   return {element, update, choose};
 }
 
-/** The choice stays while nodes come and go; of a node that has left, nothing is chosen instead. */
+/** Updates the options, keeping the selection. If the selected node has left the cluster, nothing is selected. */
 function fillNodes(select, status) {
   const nodes = status.nodes.map((node) => [String(node.data_id ?? node.meta_id), node]);
   const text = (number, node) => `${number}: ${node.tcp_addr}${node.state === "up" ? "" : " (down)"}`;

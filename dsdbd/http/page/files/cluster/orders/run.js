@@ -1,4 +1,6 @@
-/** Carries out an order as `dsdb node` does: applies it and waits for its copies, until the cluster says done. */
+/**
+ * Runs an operation as `dsdb node` does: applies it and waits for its transfers, until the cluster reports completion.
+ */
 
 import {bar, h, notice, put} from "../../dom.js";
 import {counted, duration} from "../../format.js";
@@ -8,26 +10,26 @@ import {getJson, postJson} from "../../server.js";
 import {progress} from "../progress.js";
 
 const PAUSE_MS = 700;
-/** A restart or an election ends within this time. */
+/** How long to retry failed requests. A restart or an election completes within this time. */
 const OUTAGE_MS = 60_000;
-/** Placement may be slightly uneven again when the copies are made; that is no reason for another round. */
+/** Operations that run only one round, even if placement is still slightly uneven after their transfers. */
 const ONCE = new Set(["add", "rebalance"]);
 const DRAINS = new Set(["drain", "remove", "replace"]);
 
-/** The progress of an order that begins now, with a button that ends it. `name` says what was ordered. */
+/** Starts an operation, and returns its progress display with a cancel button. `name` describes the operation. */
 export function runningOrder(order, {signal, refresh, name}) {
   const ended = partOf(signal);
   const state = h("div", {"aria-live": "polite"});
   const rest = h("div", {},
-    h("p", {class: "hint"}, "All of it goes on when you leave this view."),
-    order.node && order.op !== "cancel" && h("button", {type: "button", class: "danger", onclick: end}, "End it"));
+    h("p", {class: "hint"}, "The operation continues if you leave this view."),
+    order.node && order.op !== "cancel" && h("button", {type: "button", class: "danger", onclick: end}, "Cancel operation"));
   const box = h("section", {class: "run", tabindex: "-1", "aria-label": name}, h("strong", {}, name), state, rest);
 
   async function end() {
     try {
       await postJson("cluster/apply", {op: "cancel", node: order.node}, signal);
       ended.abort();
-      put(state, notice("warning", "Ended. What has moved stays where it is."));
+      put(state, notice("warning", "Cancelled. Completed moves are kept."));
       rest.remove();
     } catch (error) {
       if (!signal.aborted) put(state, notice("error", error.message));
@@ -40,18 +42,18 @@ export function runningOrder(order, {signal, refresh, name}) {
   return box;
 }
 
-/** `say(...content)` shows how far it is, `refresh()` asks for the picture of the cluster. */
+/** Runs an operation to completion. `say(...content)` displays progress, and `refresh()` reloads the cluster status. */
 async function carryOut(order, {signal, say, refresh}) {
   const tell = (text, part = 0) => say(h("p", {}, text), bar(part, text));
   try {
-    tell("Ordered.");
+    tell("Started.");
     let applied = await insist(() => postJson("cluster/apply", order, signal), signal, tell);
     while (!applied.done) {
       refresh();
       await copies(applied.moves, signal, tell);
       if (applied.moves.length && ONCE.has(order.op)) break;
       if (DRAINS.has(order.op) && await wasCancelled(order.node, signal, tell)) {
-        say(notice("warning", "Another user ended it meanwhile. What has moved stays where it is."));
+        say(notice("warning", "Another user cancelled the operation. Completed moves are kept."));
         return;
       }
       applied = await insist(() => postJson("cluster/apply", order, signal), signal, tell);
@@ -63,7 +65,7 @@ async function carryOut(order, {signal, say, refresh}) {
   refresh();
 }
 
-/** Waits until none of the copies is left; without any, until the cluster moves nothing. */
+/** Waits for the given transfers to finish or, if there are none, for all of the cluster's transfers. */
 async function copies(moves, signal, tell) {
   const own = new Set(moves.map((move) => `${move.shard} ${move.to}`));
   let known = null;
@@ -74,23 +76,23 @@ async function copies(moves, signal, tell) {
     known = progress(left, known ?? {most: own.size, since: performance.now(), first: 0}, performance.now());
     const error = left.find((move) => move.error)?.error;
     const rest = known.seconds === null ? "" : `, about ${duration(Math.max(known.seconds, 1))} left`;
-    const made = `${known.most - known.left} of ${counted(known.most, "copy", "copies")} made`;
+    const made = `${known.most - known.left} of ${counted(known.most, "transfer")} complete`;
     tell(`${made}${rest}${error ? `. ${error}` : ""}`, known.part);
     await pause(signal);
   }
-  // The new owners take over the points that a former owner still holds before that node may leave.
-  tell("All copies are made. The new owners compare them with the former one.", 1);
+  // Before the previous owner can leave, the new owners copy any points that only it has.
+  tell("All transfers are complete. The new owners are syncing with the previous owner.", 1);
   await pause(signal);
 }
 
-/** A drained node that serves again was told so by another user, who must not be overruled. */
+/** Returns whether another user has cancelled the drain, in which case it must not be applied again. */
 async function wasCancelled(number, signal, tell) {
   const {nodes} = await insist(() => getJson("cluster/nodes", signal), signal, tell);
   const node = nodes.find((one) => one.data_id === number || one.meta_id === number);
   return Boolean(node) && node.data_id !== null && !node.draining;
 }
 
-/** Repeats a request while the node restarts or the cluster elects a leader. */
+/** Retries a request while the node restarts or the cluster elects a leader. */
 async function insist(request, signal, tell) {
   const until = Date.now() + OUTAGE_MS;
   for (;;) {
