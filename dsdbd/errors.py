@@ -303,7 +303,7 @@ class IdentityError(StartError):
 
 
 class RemovedError(StartError):
-    """This node has been removed from the cluster."""
+    """The cluster has removed this node."""
 
     exit_code = 13
     code = "removed"

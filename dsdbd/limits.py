@@ -58,7 +58,10 @@ MAX_RAFT_FRAME_BYTES = 64 << 20
 MAX_RAFT_BUFFER_BYTES = 256 << 20
 """Maximum unsent data for one Raft peer. At this limit, the connection is closed and reopened."""
 MAX_RAFT_SNAPSHOT_BYTES = 256 << 20
-"""Largest metadata snapshot, packed or unpacked: a hundred times the practical ceiling of 200,000 shard groups."""
+"""Maximum size of a metadata snapshot, compressed or not.
+
+This is 100 times the size needed for 200,000 shard groups, the practical maximum.
+"""
 MAX_RAFT_JOURNAL_BYTES = 64 << 20
 """Growth of the Raft journal that forces a log compaction, regardless of the number of entries."""
 MAX_RAFT_PROPOSALS = 10_000
@@ -82,7 +85,7 @@ REQUEST_DEDUPE_CHUNK_BYTES = 64 << 10
 The table's 100 chunks take about 7 MB, unless individual results are larger.
 """
 MAX_TOMBSTONES = 1_000
-"""Removed nodes remembered; far more than a cluster replaces while an old disk may still come back."""
+"""Maximum removed nodes that the metadata remembers, in case one of them is restarted from an old disk."""
 MAX_ZONE_CHARACTERS = 64
 """Maximum length of a zone name, which appears in the metadata, in messages and in `dsdb node list`."""
 MAX_PAUSE_S = 7 * 86_400.0
@@ -324,7 +327,7 @@ MAX_SQL_OPEN_SCANS = 256
 MAX_SQL_ROW_BYTES = 64 << 20
 """Maximum size of one SQL result row, which the daemon must hold in memory while encoding it."""
 MAX_SQL_SPOOL_BYTES = 1 << 30
-"""Result rows that one node buffers on disk for paused clients, so that their statements can free their slots."""
+"""Total size of the SQL results that one node spools to disk for paused clients, to free their statement slots."""
 SQL_WORKER_BUFFER_BYTES = 128 << 20
 """Memory that an SQL worker may use beyond its share of ``max-memory``, for Arrow batches that DuckDB does not
 count."""

@@ -1,4 +1,4 @@
-"""Tables that fit a terminal: columns that are cut or left out, numbers and times in few characters. Pure."""
+"""Pure functions that fit tables to a terminal by truncating or omitting columns and abbreviating numbers."""
 
 from __future__ import annotations
 
@@ -9,16 +9,17 @@ from typing import NamedTuple
 from dsdb_cli.terminal import shown
 
 Fragment = tuple[str, str]
-"""A style of prompt_toolkit, and a text."""
+"""A prompt_toolkit style and the text that it applies to."""
 Line = list[Fragment]
 TITLE = "bold"
 _GAP = "  "
 
 
 class Column(NamedTuple):
-    """``least``: to this width it is cut before the screen is too narrow; 0 for never.
+    """A table column.
 
-    ``from_width``: of the screen, below which it is left out.
+    ``least`` is the minimum width that the column may be truncated to, or 0 if it is never truncated. The column is
+    omitted on screens narrower than ``from_width``.
     """
 
     title: str
@@ -28,14 +29,14 @@ class Column(NamedTuple):
 
 
 class Cell(NamedTuple):
-    """A text of a table, and its style."""
+    """The text and style of a table cell."""
 
     text: str
     style: str = ""
 
 
 def table(columns: Sequence[Column], rows: Sequence[Sequence[Cell]], width: int | None) -> list[Line]:
-    """The titles and the rows; ``width`` None: as wide as it needs."""
+    """Return the header line and the rows, fitted to ``width``. If ``width`` is None, the width is unlimited."""
     places = [place for place, column in enumerate(columns) if width is None or width >= column.from_width]
     kept = [columns[place] for place in places]
     cells = [[Cell(shown(row[place].text), row[place].style) for place in places] for row in rows]
@@ -50,7 +51,7 @@ def table(columns: Sequence[Column], rows: Sequence[Sequence[Cell]], width: int 
 
 
 def _narrow(widths: list[int], columns: Sequence[Column], width: int) -> None:
-    """Cut the widest of the columns that may be cut, until all fit."""
+    """Shrink the widest truncatable column repeatedly until all columns fit."""
     while sum(widths) > width:
         able = [place for place, column in enumerate(columns) if column.least and widths[place] > column.least]
         if not able:
@@ -71,7 +72,7 @@ def _line(row: Sequence[Cell], columns: Sequence[Column], widths: Sequence[int])
 
 
 def beside(left: Sequence[Line], right: Sequence[Line], width: int) -> list[Line]:
-    """Two tables in one, the right one from column ``width`` on."""
+    """Place two tables side by side, with the right table starting at screen column ``width``."""
     lines = []
     for place in range(max(len(left), len(right))):
         line = list(left[place]) if place < len(left) else []
@@ -81,7 +82,7 @@ def beside(left: Sequence[Line], right: Sequence[Line], width: int) -> list[Line
 
 
 def text_width(text: str) -> int:
-    """Columns of a terminal that a printable text takes."""
+    """Return the number of terminal columns that a printable string occupies."""
     if text.isascii():
         return len(text)
     return sum(
@@ -91,7 +92,7 @@ def text_width(text: str) -> int:
 
 
 def fitted(text: str, width: int) -> str:
-    """The text, cut where it is too wide."""
+    """Return the text, truncated with an ellipsis if it is wider than ``width``."""
     if text_width(text) <= width:
         return text
     while text and text_width(text) >= width:
@@ -100,7 +101,7 @@ def fitted(text: str, width: int) -> str:
 
 
 def number_text(number: float) -> str:
-    """A number in at most five characters: ``0.4``, ``12``, ``3.4k``, ``120M``."""
+    """Format a number in at most five characters: ``0.4``, ``12``, ``3.4k``, ``120M``."""
     if 0 < number < 0.05:
         return "<0.1"
     if 0 < number < 9.95:
@@ -113,7 +114,7 @@ def number_text(number: float) -> str:
 
 
 def time_text(seconds: float) -> str:
-    """A duration in at most six characters: ``0.4s``, ``12s``, ``3m05s``, ``2h13m``, ``9d04h``."""
+    """Format a duration in at most six characters: ``0.4s``, ``12s``, ``3m05s``, ``2h13m``, ``9d04h``."""
     if seconds < 9.95:
         return f"{seconds:.1f}s"
     whole = round(seconds)

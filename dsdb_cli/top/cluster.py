@@ -1,4 +1,4 @@
-"""Asks one node what all of them do, and another one where it does not answer."""
+"""Fetches the activity of the whole cluster from one node, and fails over if that node is unreachable."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _TIMEOUT_S = 5.0
 
 
 class Query(msgspec.Struct, frozen=True):
-    """A running query. ``qid`` is its number at its node."""
+    """A running query. ``qid`` is the query ID on the node that runs it."""
 
     qid: int = 0
     text: str = ""
@@ -29,7 +29,7 @@ class Query(msgspec.Struct, frozen=True):
 
 
 class Rate(msgspec.Struct, frozen=True):
-    """Points per second of a measurement, or of a writer (then ``database`` is empty)."""
+    """The write rate, in points per second, of a measurement or a writer. ``database`` is empty for a writer."""
 
     database: str = ""
     name: str = ""
@@ -37,7 +37,7 @@ class Rate(msgspec.Struct, frozen=True):
 
 
 class Activity(msgspec.Struct, frozen=True):
-    """What a node does; rates are per second."""
+    """A node's current activity and resource usage. Rates are per second."""
 
     uptime_s: float = 0.0
     points: float = 0.0
@@ -56,7 +56,7 @@ class Activity(msgspec.Struct, frozen=True):
 
 
 class Node(msgspec.Struct, frozen=True):
-    """A node as another one sees it; ``activity`` is None where it does not answer or is too old to tell."""
+    """A node's reported state. ``activity`` is None if the node is unreachable or too old to report its activity."""
 
     tcp_addr: str = ""
     http_addr: str = ""
@@ -77,18 +77,18 @@ class RunningQuery(NamedTuple):
 
 
 class Cluster(msgspec.Struct, frozen=True):
-    """The answer of the server."""
+    """The decoded /cluster/status response."""
 
     status: str = ""
     problems: tuple[str, ...] = ()
     nodes: tuple[Node, ...] = ()
 
     def activities(self) -> Iterator[Activity]:
-        """Those that are known."""
+        """Return an iterator over the activity of the nodes that reported any."""
         return (node.activity for node in self.nodes if node.activity is not None)
 
     def queries(self) -> list[RunningQuery]:
-        """The running queries, the longest first."""
+        """Return the running queries, longest-running first."""
         found = [
             RunningQuery(node.tcp_addr, query)
             for node in self.nodes
@@ -98,16 +98,16 @@ class Cluster(msgspec.Struct, frozen=True):
         return sorted(found, key=lambda running: -running.query.duration_s)
 
     def measurements(self) -> list[tuple[str, float]]:
-        """Points per second of the measurements with most of them, as ``database.measurement``."""
+        """Return the points per second of the busiest measurements, named as ``database.measurement``."""
         return _sums((f"{rate.database}.{rate.name}", rate) for one in self.activities() for rate in one.measurements)
 
     def writers(self) -> list[tuple[str, float]]:
-        """Points per second of the writers that send most of them."""
+        """Return the points per second of the busiest writers."""
         return _sums((rate.name, rate) for one in self.activities() for rate in one.senders)
 
 
 def _sums(rates: Iterator[tuple[str, Rate]]) -> list[tuple[str, float]]:
-    """By name what all nodes have together, the highest first."""
+    """Sum the rates of all nodes by name, and sort the totals in descending order."""
     total: dict[str, float] = {}
     for name, rate in rates:
         total[name] = total.get(name, 0.0) + rate.points
@@ -115,21 +115,24 @@ def _sums(rates: Iterator[tuple[str, Rate]]) -> list[tuple[str, float]]:
 
 
 class ClusterSource:
-    """Asks the same node until it does not answer, then the next one that does. For one thread."""
+    """Reads the cluster status from one node, and switches to another node if it is unreachable. Not thread-safe."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
         self._others: list[Endpoint] = []
         self.document: Any = None
-        """The last answer as it was received."""
+        """The last response, exactly as it was received."""
 
     @property
     def address(self) -> str:
-        """The node that is asked."""
+        """The address of the node that is currently queried."""
         return self._client.endpoint.address
 
     def read(self) -> Cluster:
-        """What the cluster does now. Raises ConnectionFailed where no known node answers, and other ShellErrors."""
+        """Fetch the cluster's current activity.
+
+        Raises ConnectionFailed if no known node is reachable, and another ShellError if the request fails.
+        """
         try:
             cluster = self._ask()
         except ConnectionFailed:
@@ -150,12 +153,12 @@ class ClusterSource:
             raise RequestRefused(code, refusal(self._client.endpoint.url, code, document))
         self.document = document
         try:
-            return msgspec.convert(document, Cluster, strict=False)  # numbers are texts here
+            return msgspec.convert(document, Cluster, strict=False)  # numbers were decoded as strings
         except msgspec.ValidationError as error:
             raise BadAnswer(f"{self._client.endpoint.url} answers {PATH} with something else: {error}") from error
 
     def _ask_other(self) -> bool:
-        """Turn to the next node that answers."""
+        """Switch to the next reachable node. Return False if no other node is reachable."""
         for endpoint in self._others:
             client = Client(endpoint, self._client.credentials)
             try:
@@ -171,7 +174,7 @@ class ClusterSource:
         return False
 
     def kill(self, running: RunningQuery) -> str:
-        """End a query; returns a sentence that says what came of it. Raises ShellError."""
+        """Kill a query and return a message that describes the outcome. Raises ShellError."""
         answer = self._client.query(f'KILL QUERY {running.query.qid} ON "{running.host}"', timeout_s=_TIMEOUT_S)
         error = answer.first_error()
         return f"query {running.query.qid} on {running.host}: {error or 'told to end'}"

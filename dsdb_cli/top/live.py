@@ -1,4 +1,4 @@
-"""Shows `dsdb top` on a terminal until the user leaves. A thread asks the server, so that keys work at any time."""
+"""The interactive screen of `dsdb top`. A background thread polls the server, so that keys remain responsive."""
 
 from __future__ import annotations
 
@@ -27,16 +27,16 @@ _SHOWN_S = 6.0
 
 
 class _Reader(threading.Thread):
-    """Reads the state in every interval, and ends queries."""
+    """A thread that polls the cluster status at a fixed interval, and kills queries on request."""
 
     def __init__(self, source: ClusterSource, interval_s: float, on_change: Callable[[], None]) -> None:
-        """``on_change``: is called from this thread when an attribute has changed."""
-        super().__init__(name="dsdb-top", daemon=True)  # leaving must not wait for a server
+        """Create the thread, which calls ``on_change`` whenever it has updated an attribute."""
+        super().__init__(name="dsdb-top", daemon=True)  # exiting must not wait for a slow server
         self.cluster: Cluster | None = None
         self.read_at = ""
-        """The time of day when it was read."""
+        """The time of day of the last successful poll."""
         self.error = ""
-        """Why the last reading failed; empty where it did not."""
+        """The error of the last poll, or an empty string if it succeeded."""
         self._outcome = ("", 0.0)
         self.is_paused = False
         self._source = source
@@ -46,12 +46,12 @@ class _Reader(threading.Thread):
 
     @property
     def address(self) -> str:
-        """The node that is asked."""
+        """The address of the node that is currently queried."""
         return self._source.address
 
     @property
     def outcome(self) -> str:
-        """What came of the last key, for some seconds."""
+        """The outcome of the last key press. It is cleared after a few seconds."""
         text, told_s = self._outcome
         return text if time.monotonic() - told_s < _SHOWN_S else ""
 
@@ -60,11 +60,11 @@ class _Reader(threading.Thread):
         self._outcome = (text, time.monotonic())
 
     def kill(self, running: RunningQuery) -> None:
-        """End a query at once."""
+        """Request that a query be killed, without waiting for the next poll."""
         self._kills.put(running)
 
     def run(self) -> None:
-        """Read until the process ends."""
+        """Poll the cluster until the process exits."""
         while True:
             if not self.is_paused:
                 self._read()
@@ -88,25 +88,25 @@ class _Reader(threading.Thread):
 
 
 class LiveScreen:
-    """The screen, and what its user chose."""
+    """The live screen, with the user's sort order and selected query."""
 
     def __init__(self, source: ClusterSource, interval_s: float, *, colours: bool) -> None:
         self._order = Order.ADDRESS
         self._selected: RunningQuery | None = None
         self._asks = False
-        """Whether the user is asked if the selected query shall end."""
+        """True while the user is being prompted to confirm killing the selected query."""
         control = FormattedTextControl(self._text, focusable=True, show_cursor=False)
         self._app: Application[None] = Application(
             layout=Layout(Window(control, wrap_lines=False)),
             key_bindings=self._keys(),
             full_screen=True,
-            refresh_interval=1.0,  # a message goes after some seconds, also during a pause
+            refresh_interval=1.0,  # redraw so that messages expire, even while paused
             color_depth=None if colours else ColorDepth.DEPTH_1_BIT,
         )
         self._reader = _Reader(source, interval_s, self._app.invalidate)
 
     def run(self) -> None:
-        """Return when the user leaves."""
+        """Show the screen until the user quits."""
         self._app.run(pre_run=self._reader.start)
 
     # --- keys
@@ -180,7 +180,7 @@ class LiveScreen:
         return text[:-1]
 
     def _last_line(self) -> Line:
-        """The question, what went wrong, or the keys."""
+        """Return the status line: a confirmation prompt, an error or message, or the key help."""
         reader, selected = self._reader, self._selected
         if self._asks and selected is not None:
             query, user = selected.query, selected.query.user or selected.query.address or "-"

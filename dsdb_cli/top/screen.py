@@ -1,4 +1,4 @@
-"""Makes the lines of `dsdb top` for a terminal of any size. Pure."""
+"""Lays out the `dsdb top` screen for a terminal of any size. Pure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from dsdb_cli.top.cluster import Activity, Cluster, Node, RunningQuery
 RED, YELLOW, GREEN, SELECTED = "ansired", "ansiyellow", "ansigreen", "reverse"
 _STATE_STYLES = {"pass": GREEN, "warn": YELLOW, "fail": RED, "up": GREEN, "unknown": YELLOW, "down": RED}
 _WIDE = 110
-"""Columns of a screen that has room for what one can do without."""
+"""The minimum terminal width at which the optional columns are shown."""
 _NODE_COLUMNS = (
     Column("NODE", least=12),
     Column("ROLES"),
@@ -43,7 +43,7 @@ _PROBLEMS = 3
 
 
 class Order(Enum):
-    """What the nodes are sorted by; those that do not answer come first in any case."""
+    """The sort order of the nodes. Unreachable nodes are always listed first."""
 
     ADDRESS = "address"
     POINTS = "points/s"
@@ -53,7 +53,7 @@ class Order(Enum):
     DISK = "disk"
 
     def next(self) -> Order:
-        """The one after it, in a circle."""
+        """Return the next sort order, wrapping around after the last."""
         orders = list(Order)
         return orders[(orders.index(self) + 1) % len(orders)]
 
@@ -70,7 +70,7 @@ _ORDER_KEYS: dict[Order, Callable[[Activity], float]] = {
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """When it was read, and what the user chose: the order of the nodes, and a query."""
+    """The time of the last update, and the user's choices: the sort order and the selected query."""
 
     time: str
     order: Order = Order.ADDRESS
@@ -78,12 +78,12 @@ class View:
 
 
 def screen_lines(cluster: Cluster, view: View, width: int | None, height: int | None) -> list[Line]:
-    """The lines, ``height`` at most and none wider than ``width``; None for as much as there is."""
+    """Return the screen's lines, limited to ``width`` and ``height``. A limit of None means unlimited."""
     queries, measurements, writers = cluster.queries(), cluster.measurements(), cluster.writers()
     lines = [_summary(cluster, view.time), *_problems(cluster, _PROBLEMS if height else None)]
     wanted = [len(cluster.nodes), len(queries), max(len(measurements), len(writers))]
     if height is not None:
-        # Each table has a line above it, and one for its titles.
+        # Each table needs a blank line and a header line.
         wanted = shares(height - len(lines) - 2 * len(wanted), wanted)
     first_query = _first_shown(queries, view.selected, wanted[1])
     sections = (
@@ -97,7 +97,7 @@ def screen_lines(cluster: Cluster, view: View, width: int | None, height: int | 
 
 
 def shares(space: int, wanted: Sequence[int]) -> list[int]:
-    """Divide the lines of the screen: each gets what it wants, or as many as the others that want more."""
+    """Distribute ``space`` lines evenly among the tables, without giving any table more than it wants."""
     given = [0] * len(wanted)
     while space > 0 and given != list(wanted):
         for place, most in enumerate(wanted):
@@ -108,7 +108,7 @@ def shares(space: int, wanted: Sequence[int]) -> list[int]:
 
 
 def cut(line: Line, width: int | None) -> Line:
-    """As much of a line as fits."""
+    """Truncate a styled line to ``width`` terminal columns."""
     if width is None:
         return line
     left, kept = width, []
@@ -122,7 +122,7 @@ def cut(line: Line, width: int | None) -> Line:
 
 
 def plain_text(line: Line) -> str:
-    """A line without its styles."""
+    """Return the text of a line without its styles."""
     return "".join(text for _, text in line).rstrip()
 
 
@@ -140,7 +140,7 @@ def _summary(cluster: Cluster, read_at: str) -> Line:
 
 
 def _problems(cluster: Cluster, most: int | None) -> list[Line]:
-    """What is wrong, a line each, beginning with nodes that do not answer."""
+    """Return one line per problem, starting with the nodes that are down."""
     down = tuple(f"{node.tcp_addr} " for node in cluster.nodes if node.state == "down")
     problems = sorted(cluster.problems, key=lambda problem: not problem.startswith(down))
     silent = [node.tcp_addr for node in cluster.nodes if node.state == "up" and node.activity is None]
@@ -196,18 +196,18 @@ def _share(part: int, whole: int) -> float:
 
 
 def _used(activity: Activity) -> float:
-    """The part of the disk that is not free."""
+    """Return the fraction of the disk that is in use."""
     return 1 - _share(activity.disk_free_bytes, activity.disk_total_bytes) if activity.disk_total_bytes else 0.0
 
 
 def _first_shown(queries: Sequence[RunningQuery], selected: RunningQuery | None, most: int) -> int:
-    """The place of the first query on the screen, so that the selected one is on it."""
+    """Return the index of the first query to display, so that the selected query is visible."""
     place = next((place for place, one in enumerate(queries) if is_same(one, selected)), 0)
     return max(0, place - most + 1)
 
 
 def is_same(one: RunningQuery, other: RunningQuery | None) -> bool:
-    """Whether both are the same query, read at different times."""
+    """Return True if both values describe the same query, possibly from different polls."""
     return other is not None and (one.host, one.query.qid) == (other.host, other.query.qid)
 
 
@@ -234,7 +234,7 @@ def _queries(queries: Sequence[RunningQuery], selected: RunningQuery | None, wid
 def _rates(
     measurements: Sequence[tuple[str, float]], writers: Sequence[tuple[str, float]], width: int | None
 ) -> list[Line]:
-    """Measurements and writers side by side."""
+    """Return the measurement and writer tables side by side."""
     half = None if width is None else (width - 2) // 2
     tables = [
         table(

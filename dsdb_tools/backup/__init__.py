@@ -1,16 +1,16 @@
 """`dsdb backup` and `dsdb restore`: clients of the daemon's HTTP API that write and read backups.
 
-- ``create`` asks a node for the shards, and one owner of each shard for its segment files. The owner holds the files
-  under a lease meanwhile. Files that an earlier backup of the place has are not copied again. Every shard is read
-  back, and the digests of its points compared with the owner's, before the manifest makes the backup complete.
-- ``restore`` checks all files first and creates missing databases, policies and users. It sends the rows through the
-  ordinary write path with their original versions, so a second run is harmless, and compares digests at the end.
-- ``moment`` says what two backups know of a moment between them.
-- ``shard`` opens copied files with the storage engine itself: no second reader of the format can disagree with it.
-- ``files`` writes to a directory or a bucket.
-- ``directory`` keeps the manifests and files consistent: a manifest carries its own digest, is written last and is
-  renamed before its files are removed, so that a crash never leaves a backup without its files.
+- ``create`` lists the shards and downloads each shard's segment files from one owner, which keeps the files under a
+  lease. Files that an earlier backup in the destination already has are not copied again. Every shard is read back and
+  its digests are compared with the owner's digests before the manifest completes the backup.
+- ``restore`` checks all files first, and creates missing databases, retention policies and users. It sends the rows
+  through the normal write path with their original versions, so a restore is idempotent. Finally it compares digests.
+- ``moment`` combines two backups for a point-in-time restore.
+- ``shard`` opens the copied files with the storage engine, so that the format has only one reader.
+- ``files`` stores the files in a directory or an S3 bucket.
+- ``directory`` keeps manifests and files consistent. A manifest contains its own digest, is written last, and is
+  renamed before its files are removed, so a crash never leaves a backup without its files.
 
-The daemon runs the same program for ``[backup]`` (``services/backups.py``). Its side of the API is
-``coordinator/backup``; docs/format/backup.md describes the files.
+The daemon runs this program for scheduled backups (``services/backups.py``). The server side of the API is in
+``coordinator/backup``, and docs/format/backup.md describes the files.
 """

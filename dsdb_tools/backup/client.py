@@ -1,4 +1,4 @@
-"""Client of one node's backup API: JSON requests that are retried, and checked downloads of segment files."""
+"""A client for one node's backup API: JSON requests with retries, and verified downloads of segment files."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ if TYPE_CHECKING:
     from dsdb_cli.server.options import ServerOptions
 
 _TIMEOUT_S = 900.0
-"""Silence of a node: it may be waiting for an owner that writes out and reads a whole shard."""
+"""The read timeout. It is long because the node may be waiting for an owner to flush and read a whole shard."""
 _PIECE_BYTES = 1 << 20
 _T = TypeVar("_T")
 
 
 class BackupClient:
-    """The connection to one node. Methods raise ConnectionFailed, BadAnswer and RequestRefused."""
+    """A connection to one node's backup API. Methods raise ConnectionFailed, BadAnswer and RequestRefused."""
 
     def __init__(self, server: ServerOptions, report: Callable[[str], None]) -> None:
         self._client: Client = open_client(server)[0]
@@ -36,7 +36,7 @@ class BackupClient:
 
     @property
     def url(self) -> str:
-        """Address of the node."""
+        """The URL of the node."""
         return self._client.endpoint.url
 
     def close(self) -> None:
@@ -46,7 +46,7 @@ class BackupClient:
     def call(
         self, method: str, path: str, kind: type[_T], parameters: Mapping[str, object] | None = None, body: bytes = b""
     ) -> _T:
-        """The answer to a request that is harmless to repeat; it is retried while the node is busy or away."""
+        """Send an idempotent request and decode its response, retrying while the node is busy or unreachable."""
         raw = retry(
             lambda: self._exchange(method, _target(path, parameters), body),
             lambda error: self._report(f"trying again: {error.message.splitlines()[0]}"),
@@ -57,15 +57,15 @@ class BackupClient:
             raise BadAnswer(f"{self.url} answered {path} with something unexpected: {error}") from error
 
     def send(self, method: str, path: str, parameters: Mapping[str, object]) -> None:
-        """Send a request once, and ignore the body of the answer."""
+        """Send a request without retries, and ignore the response body."""
         self._exchange(method, _target(path, parameters), b"")
 
     def download(
         self, path: str, parameters: Mapping[str, object], size_bytes: int, write: Callable[[bytes], object]
     ) -> None:
-        """Pass the bytes of an owner's file to ``write``, and check them against the digest that follows them.
+        """Download a file, pass its bytes to ``write``, and verify them against the trailing digest.
 
-        Raises BadAnswer where the owner's file ended early or arrived changed.
+        Raises BadAnswer if the file is truncated or was corrupted in transit.
         """
         answer = self._client.open("GET", _target(path, parameters), timeout_s=_TIMEOUT_S)
         if answer.status != 200:
@@ -98,7 +98,7 @@ def _target(path: str, parameters: Mapping[str, object] | None) -> str:
 
 
 def _refusal(answer: HTTPResponse, raw: bytes) -> RequestRefused:
-    """The error of an answer, with a hint where the server is none of this version or wants an administrator."""
+    """Return the error for a failed response, with advice if the API is missing or requires an administrator."""
     try:
         document: Any = msgspec.json.decode(raw)
         message, code = str(document["error"]), str(document.get("code", ""))

@@ -39,13 +39,13 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.backup.manifest import ListedFile
 
 _TRIES = 3
-"""Attempts to copy a shard; each opens the shard again, perhaps at another owner."""
+"""The maximum attempts to copy a shard. Each attempt reopens the shard, possibly on a different owner."""
 
 
 class _FileIdentity(NamedTuple):
-    """Distinguishes a segment file from all others of a cluster.
+    """A key that identifies a segment file uniquely within a cluster.
 
-    The name alone would not do: after a restart an owner uses the names of deleted files again.
+    The file name alone is not unique, because an owner can reuse the names of deleted files after a restart.
     """
 
     uuid: str
@@ -68,17 +68,17 @@ class Backup:
         self._number = 0
         self._stored: dict[_FileIdentity, FileRecord] = {}
         self._earlier: dict[int, ShardRecord] = {}
-        """Each shard in the newest backup that has it."""
+        """The record of each shard in the newest earlier backup that contains it, by shard ID."""
         self._rate = RateLimiter(options.rate_bytes)
         self._copied_files = 0
         self._copied_bytes = 0
         self._has_made_room = False
 
     def run(self) -> None:
-        """Make the backup. Raises ShellError, CorruptData, OSError; a failed backup leaves the directory as it was.
+        """Take the backup. Raises ShellError, CorruptData or OSError.
 
-        The exception is a full destination, which loses the backups that this one would have outdated.
-        A crash leaves files without a manifest, which the next backup removes.
+        A failed backup leaves the destination unchanged, except that a full destination loses the backups that this
+        backup would have made obsolete. A crash leaves files without a manifest, which the next backup removes.
         """
         scope = self._options.scope
         parameters = {"database": scope.database, "retention": scope.retention, "shard": scope.shard}
@@ -118,7 +118,7 @@ class Backup:
         return shards
 
     def _make_room(self, contents: Contents) -> str:
-        """Remove the backups that this backup would outdate; return the reason if none can be removed."""
+        """Remove the backups that this backup would make obsolete. If none can be removed, return the reason."""
         options, ages = self._options, self._directory.ages()
         planned = BackupAge(options.scope, contents.taken_ns, options.since_ns is None)
         numbers = expendable(ages, planned, options.keep, options.every_ns)
@@ -156,7 +156,7 @@ class Backup:
             self._report(f"kept until a later backup, because a restore is reading them: {_names(removal.in_use)}")
 
     def _require_backup_of(self, after_ns: int) -> None:
-        """Raise ShellError where the place has lost its backups, as the mount point of a missing disk has."""
+        """Raise ShellError unless a backup from ``after_ns`` or later exists. This detects an unmounted disk."""
         numbers = self._directory.numbers()
         if not numbers or self._directory.read(numbers[-1]).taken_ns < after_ns:
             place, moment = self._directory.files.place, datetime.fromtimestamp(after_ns // 10**9, UTC)
@@ -166,7 +166,7 @@ class Backup:
             )
 
     def _discard(self) -> None:
-        """Remove what a failed backup has copied, as far as its place can still be used."""
+        """Remove the files of a failed backup, if the destination is still accessible."""
         try:
             if self._directory.files.is_locked():
                 self._directory.discard(self._number)
@@ -177,7 +177,7 @@ class Backup:
         self._report(f"no backup was made: {copied}, {earlier} backups are as they were")
 
     def _contents(self, parameters: dict[str, object]) -> Contents:
-        """The cluster's metadata and its shards. Raises as BackupClient does."""
+        """Fetch the cluster's metadata and its list of shards. Raises the errors of ``BackupClient``."""
         try:
             contents = self._client.call("GET", "/cluster/backup", Contents, parameters)
         except RequestRefused as error:
@@ -195,7 +195,7 @@ class Backup:
         return contents
 
     def _finish(self, contents: Contents, shards: list[ShardRecord]) -> None:
-        """Write the manifest. Raises ShellError where the backup would hold nothing."""
+        """Write the manifest. Raises ShellError if the backup contains no points."""
         scope = self._options.scope
         if not any(file.rows for shard in shards for file in shard.files):
             holder = f"database {scope.database}" if scope.database else "the cluster"
@@ -216,12 +216,12 @@ class Backup:
         self._directory.finish(self._number, manifest)
 
     def _tell_node(self) -> None:
-        """Let the node show when its last backup ended; one of version 0.1.0 cannot, and the backup is good anyway."""
+        """Report the completed backup to the node. Errors are ignored, because version 0.1.0 has no such endpoint."""
         with contextlib.suppress(ConnectionFailed, BadAnswer, RequestRefused):
             self._client.send("POST", "/cluster/backup", {})
 
     def _read_earlier_manifests(self, cluster_id: str) -> None:
-        """Note the files that earlier backups hold; with -full all files are copied, also those."""
+        """Index the files of earlier backups, so that they can be reused unless -full is set."""
         sizes = self._directory.files.sizes()
         for number in self._directory.numbers():
             manifest = self._directory.read(number)
@@ -262,11 +262,11 @@ class Backup:
     # --- one shard
 
     def _back_up_shard(self, entry: ShardEntry, name: str) -> ShardRecord | None:
-        """Copy and verify one shard, with further tries; its directory exists only when the shard has a new file.
+        """Copy and verify one shard, with retries. Its directory is created only if the shard has new files.
 
-        None where the shard expired or was dropped since the backup began, unless the backup is of this shard.
-        A file of an earlier backup may have the identity of another one, when the shard left a node and came back.
-        Then the digests differ from the owner's, and the next try copies all files of the shard.
+        Returns None if the shard expired or was dropped during the backup, unless the backup is limited to that shard.
+        If a shard left a node and later returned, a different file can have the identity of a file in an earlier
+        backup. The digests then differ from the owner's digests, and the next attempt copies all of the shard's files.
         """
         resource = f"/cluster/backup/shards/{entry.id}"
         earlier = self._earlier.get(entry.id)
@@ -320,7 +320,7 @@ class Backup:
         )
 
     def _release(self, resource: str, lease: dict[str, object]) -> None:
-        """End the lease on the owner's files; where that fails the lease expires by itself."""
+        """Release the lease on the owner's files. If the request fails, the lease expires automatically."""
         try:
             self._client.send("DELETE", resource, lease)
         except (ConnectionFailed, BadAnswer, RequestRefused) as error:
@@ -330,7 +330,7 @@ class Backup:
         file = opened.files[index]
         known = self._stored.get(_FileIdentity(opened.uuid, entry.id, *_listed(file)))
         if known is not None:
-            # Checked only after the lease on the owner's files: a lease expires while nothing is downloaded.
+            # A reused file is verified only after the lease is released, because an idle lease would expire.
             return known
         path, sha256 = f"{name}/{escape_name(file.measurement)}/{file.name}", ""
         if self._options.since_ns is not None and file.modified_ns < self._options.since_ns:
@@ -343,7 +343,7 @@ class Backup:
         return FileRecord(file.measurement, file.name, path, file.size_bytes, file.rows, sha256, file.modified_ns)
 
     def _download(self, resource: str, parameters: dict[str, object], file: ListedFile, path: str) -> str:
-        """Store an owner's file at ``path``, durably; returns its SHA-256."""
+        """Download a segment file, store it durably at ``path``, and return its SHA-256."""
         digest = hashlib.sha256()
         with self._directory.files.create(path) as target:
 
@@ -358,10 +358,11 @@ class Backup:
     # --- checks
 
     def _verify(self, record: ShardRecord) -> None:
-        """Read all files of a shard, new or of an earlier backup, and compare their points' digests with the owner's.
+        """Read a shard's new and reused files, and compare the digests of their points with the owner's digests.
 
-        A shard that is as in an earlier backup is left to a place that keeps its content by itself, and to the next
-        backup that is not quick. That one also reads the old files of the others. Raises CorruptData.
+        A shard that is unchanged since an earlier backup is skipped if the destination guarantees integrity or the
+        backup is quick. A quick backup checks only the new files of a changed shard; the next regular backup checks the
+        rest. Raises CorruptData.
         """
         files, is_quick = self._directory.files, self._options.is_quick
         if (is_quick or files.keeps_content) and _is_unchanged(record, self._earlier.get(record.id)):
@@ -420,7 +421,7 @@ def _listed(file: FileRecord | ListedFile) -> tuple[str, str, int, int, int]:
 
 
 def _is_unchanged(record: ShardRecord, earlier: ShardRecord | None) -> bool:
-    """Whether a shard has the files, deletions and points that were read when an earlier backup was made."""
+    """Return True if a shard has the same files, tombstones and digests as in an earlier backup."""
     return (
         earlier is not None
         and earlier.digests is not None

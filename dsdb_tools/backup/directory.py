@@ -1,10 +1,10 @@
-"""The backups of one place: a manifest ``meta.NN`` for each, and directories with segment files.
+"""Manages the backups in one destination: a manifest ``meta.NN`` per backup, and directories of segment files.
 
-``meta.NN`` is written last. The files of an interrupted backup have its number, and the next backup removes them. It
-also completes an interrupted removal of an old backup, whose manifest is ``meta.NN.pending``.
+The manifest is written last. The files of an interrupted backup carry its number, and the next backup removes them. The
+next backup also finishes an interrupted removal of an old backup, whose manifest is named ``meta.NN.pending``.
 
 A reader protects a manifest first and then checks that it exists. Retention renames a manifest first and then checks
-that it is unprotected. Whichever order these steps take, the reader either keeps all files or never starts.
+that it is unprotected. In any interleaving of these steps, the reader either keeps all files or never starts.
 """
 
 from __future__ import annotations
@@ -35,28 +35,28 @@ _PIECE_BYTES = 1 << 20
 
 
 class Removal(NamedTuple):
-    """The numbers of the outdated backups that were removed, and of those that remain because they are being read."""
+    """The numbers of the obsolete backups that were removed, and of the backups kept because they are being read."""
 
     removed: list[int]
     in_use: list[int]
 
 
 class BackupDirectory:
-    """The backups in ``files``. Methods raise OSError, and ShellError where a bucket cannot be used."""
+    """The backups in one destination. Methods raise OSError, or ShellError if a bucket cannot be used."""
 
     def __init__(self, files: BackupFiles) -> None:
         self.files = files
 
     def numbers(self) -> list[int]:
-        """Numbers of the backups, oldest first."""
+        """Return the backup numbers, oldest first."""
         return sorted(number for name in self.files.names() if (number := number_of(name)) is not None)
 
     def shown(self, number: int) -> str:
-        """The manifest of a backup in messages."""
+        """Return the path of a backup's manifest, for use in messages."""
         return self.files.shown(manifest_name(number))
 
     def read(self, number: int) -> Manifest:
-        """The manifest of a backup. Raises NotFound, CorruptData."""
+        """Read the manifest of a backup. Raises NotFound or CorruptData."""
         return self._read(manifest_name(number))
 
     def _read(self, name: str) -> Manifest:
@@ -68,14 +68,14 @@ class BackupDirectory:
             raise CorruptData(f"{self.files.shown(name)} is not the manifest of a backup: {error.message}") from error
 
     def newest(self) -> int:
-        """The number of the newest backup. Raises NotFound."""
+        """Return the number of the newest backup. Raises NotFound if there are no backups."""
         numbers = self.numbers()
         if not numbers:
             raise NotFound(f"{self.files.place} holds no backup: there is no file meta.00")
         return numbers[-1]
 
     def begin(self) -> int:
-        """Remove the files of an interrupted backup; returns the number of the next one. Raises CorruptData."""
+        """Remove the files of any interrupted backup, and return the next backup number. Raises CorruptData."""
         self._remove_pending()
         numbers = self.numbers()
         number = numbers[-1] + 1 if numbers else 0
@@ -89,14 +89,14 @@ class BackupDirectory:
                 self.files.remove_tree(name)
 
     def shard_directory(self, shard: ShardEntry | ShardRecord, number: int) -> str:
-        """Name of the directory with the segment files that backup ``number`` copied of a shard."""
+        """Return the name of the directory for the segment files that backup ``number`` copies from a shard."""
         database, policy = escape_name(shard.database), escape_name(shard.policy)
         return f"{database[:100]}.{policy[:100]}.{shard.id:05d}.{number:02d}"
 
     def finish(self, number: int, manifest: Manifest) -> None:
-        """Write the manifest, which completes the backup; durable on return.
+        """Durably write the manifest, which completes the backup.
 
-        It holds hashes of passwords, so only the user who runs the backup may read it.
+        The manifest contains password hashes, so only the user who runs the backup may read it.
         """
         self.files.write(manifest_name(number), encode_manifest(manifest))
 
@@ -135,9 +135,9 @@ class BackupDirectory:
         return Removal(removed, in_use)
 
     def _remove_pending(self) -> None:
-        """Remove the files that only unprotected pending manifests reference, and then these manifests.
+        """Remove the unprotected pending manifests, after removing the files that only those manifests reference.
 
-        A manifest may exist under both names, because a bucket renames by copying. Its files are kept in that case.
+        A manifest may exist under both its names, because a bucket renames by copying. Its files are kept in that case.
         """
         pending = {name.removesuffix(PENDING): name for name in self.files.names() if _PENDING_MANIFEST.fullmatch(name)}
         if not pending:
@@ -150,17 +150,17 @@ class BackupDirectory:
             self.files.remove([manifest])
 
     def discard(self, number: int) -> None:
-        """Remove the files of an unfinished backup, its manifest first if that exists already.
+        """Remove an unfinished backup: first its manifest, if it exists, and then its files.
 
-        A crash in between leaves files without a manifest, never a manifest without its files.
+        A crash between these steps leaves files without a manifest, but never a manifest without its files.
         """
         self.files.remove([manifest_name(number)])
         self._remove_shards(lambda own, _: own == number)
 
     def damages(self, shard: ShardRecord, near: Mapping[str, Path]) -> list[str]:
-        """Read the files of a shard from end to end; a sentence for each that is missing or not as in the manifest.
+        """Checksum a shard's files, and return a message for each file that is missing or differs from the manifest.
 
-        ``near``: where they are on this machine.
+        ``near`` maps each path in the backup to a local path.
         """
         found = (self._damage(file, near[file.path]) for file in shard.files if file.path)
         return [damage for damage in found if damage]
@@ -180,22 +180,22 @@ class BackupDirectory:
 
 
 def manifest_name(number: int) -> str:
-    """The name of a manifest: ``meta.NN``."""
+    """Return the file name of a backup's manifest: ``meta.NN``."""
     return f"meta.{number:02d}"
 
 
 def _is_inside(path: str) -> bool:
-    """Whether a manifest may have a file removed: only one of a shard's directory."""
+    """Return True if a path from a manifest is inside a shard directory, and is therefore safe to remove."""
     parts = path.split("/")
     return ".." not in parts and _SHARD_DIRECTORY.fullmatch(parts[0]) is not None
 
 
 def checksum(path: Path) -> tuple[int, str]:
-    """Size and SHA-256 of a file as it is on the disk. Raises OSError."""
+    """Return the size and SHA-256 of a file, bypassing the page cache if possible. Raises OSError."""
     digest = hashlib.sha256()
     size_bytes = 0
     with path.open("rb") as file:
-        # Ask the system to read from the disk: its memory would hide a write that went wrong.
+        # Drop the cached pages, because reading from the page cache would hide a failed write.
         if hasattr(os, "posix_fadvise"):
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         while piece := file.read(_PIECE_BYTES):

@@ -95,19 +95,20 @@ Writes the newest backup of the directory PATH, or of s3://BUCKET/PATH, or a par
 """
 )
 DEFAULT_RATE_BYTES = 20 << 20
-"""A node spends about 20 ms of processor time on a megabyte, digests included, so at most half of a core."""
+"""The default backup rate. A megabyte costs a node about 20 ms of CPU time, so this uses at most half a core."""
 _LEAST_RATE_BYTES = 64 << 10
-"""The lease on an owner's files ends a minute after the last request, so a slower copy could lose it."""
+"""The minimum backup rate. A slower download could outlast the lease on the owner's files."""
 _CONSISTENCIES = ("any", "one", "quorum", "all")
 _TIME = re.compile(r"(\d{4}-\d\d-\d\d)[Tt ](\d\d:\d\d(?::\d\d)?)(?:(?<=:\d\d:\d\d)\.(\d{1,9}))?([Zz]|[+-]\d\d:\d\d)?")
 
 
 class BackupOptions(msgspec.Struct, frozen=True):
-    """The command line of `dsdb backup`; ``since_ns`` is None without ``-since``.
+    """The options of `dsdb backup`.
 
-    ``rate_bytes``: limit per second, 0 for none. ``keep``: backups of the scope that stay, 0 for all.
-    ``stale``: take the metadata of one node without a majority. ``after_ns``: time of a backup that must be there.
-    ``every_ns``: ``keep`` counts one backup in this time.
+    ``since_ns`` is None without ``-since``. ``rate_bytes`` is the limit per second, or 0 for no limit. ``keep`` is the
+    number of backups of this scope to keep, or 0 for all; it counts one backup per ``every_ns``. ``stale`` allows using
+    one node's metadata without a quorum. If ``after_ns`` is set, the destination must already contain a backup from
+    that time or later.
     """
 
     server: ServerOptions
@@ -124,9 +125,10 @@ class BackupOptions(msgspec.Struct, frozen=True):
 
 
 class RestoreOptions(msgspec.Struct, frozen=True):
-    """The command line of `dsdb restore`; ``number`` is None for the newest backup.
+    """The options of `dsdb restore`.
 
-    ``lists`` and ``verifies``: read the directory, without a cluster. ``at_ns``: restore what was there at that time.
+    ``number`` is None for the newest backup. ``lists`` and ``verifies`` only read the backups, and need no cluster.
+    ``at_ns`` is the time for a point-in-time restore.
     """
 
     server: ServerOptions
@@ -141,7 +143,7 @@ class RestoreOptions(msgspec.Struct, frozen=True):
 
 
 def parse_backup(words: Sequence[str], environ: Mapping[str, str]) -> BackupOptions | None:
-    """Parse the words after ``dsdb backup``; None when they ask for help. Raises UsageError, ShellError."""
+    """Parse the arguments of ``dsdb backup``, or return None if they request help. Raises ShellError."""
     parsed = parse_flags(BACKUP_FLAGS, words)
     if parsed.switch("h") or parsed.switch("help"):
         return None
@@ -163,7 +165,7 @@ def parse_backup(words: Sequence[str], environ: Mapping[str, str]) -> BackupOpti
 
 
 def parse_restore(words: Sequence[str], environ: Mapping[str, str]) -> RestoreOptions | None:
-    """Parse the words after ``dsdb restore``; None when they ask for help. Raises UsageError, ShellError."""
+    """Parse the arguments of ``dsdb restore``, or return None if they request help. Raises ShellError."""
     parsed = parse_flags(RESTORE_FLAGS, words)
     if parsed.switch("h") or parsed.switch("help"):
         return None
@@ -206,7 +208,10 @@ def parse_restore(words: Sequence[str], environ: Mapping[str, str]) -> RestoreOp
 
 
 def parse_time(flag: str, text: str) -> int:
-    """Nanoseconds of an RFC 3339 time, also one without seconds, in UTC where it has no zone. Raises UsageError."""
+    """Parse an RFC 3339 timestamp into nanoseconds. Seconds are optional, and the default zone is UTC.
+
+    Raises UsageError if the timestamp is invalid.
+    """
     found = _TIME.fullmatch(text)
     try:
         if found is None:
@@ -255,7 +260,7 @@ def _every(parsed: Parsed) -> int:
 
 
 def _destination(parsed: Parsed, missing: str) -> str:
-    """A directory or the address of a bucket. Raises ShellError, UsageError."""
+    """Return the destination argument, a directory or an S3 address. Raises ShellError or UsageError."""
     if not parsed.rest or not parsed.rest[0]:
         raise ShellError(missing)
     if len(parsed.rest) > 1:

@@ -1,8 +1,8 @@
-"""`dsdb restore -at`: what the backups before and after a moment say about it. Pure.
+"""Point-in-time restore (`dsdb restore -at`) from the backups before and after the target time. Pure.
 
-Rows and deletions have versions, which are times. So what came after the moment is left out of the later backup, and
-its deletions of before the moment are applied to the earlier one. A value that was written after the earlier backup,
-and changed or deleted before the later one, is in neither.
+The versions of rows and tombstones are timestamps. Rows written after the target time are omitted from the later
+backup, and that backup's tombstones from before the target time are applied to the earlier backup. A value that was
+written after the earlier backup, and overwritten or deleted before the later backup, cannot be restored.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ if TYPE_CHECKING:
 
 
 class ShardPart(NamedTuple):
-    """A shard of a backup, and its rows to restore: those with versions up to ``newest``, but for the ``deleted``."""
+    """A shard to restore, limited to the rows with versions up to ``newest`` that ``deleted`` does not cover."""
 
     record: ShardRecord
     newest: int | None = None
     deleted: tuple[Tombstone, ...] = ()
 
     def chosen(self, points: Points) -> Points:
-        """The rows to restore of some rows of the shard."""
+        """Return the subset of ``points`` that should be restored."""
         versions = points.versions
         if versions is None or (self.newest is None and not self.deleted):
             return points
@@ -43,7 +43,7 @@ class ShardPart(NamedTuple):
 
 
 class Moment(NamedTuple):
-    """The newest backup that holds nothing newer than a moment, and the next one, if there is one."""
+    """The newest backup that has no data after the target time, and the following backup, if any."""
 
     number: int
     earlier: Manifest
@@ -57,7 +57,7 @@ class Moment(NamedTuple):
 
 
 def find_moment(numbers: Sequence[int], read: Callable[[int], Manifest], scope: Scope, at_ns: int) -> Moment | None:
-    """The backups around a moment that hold all of ``scope``; None where none is from before it."""
+    """Return the complete backups of ``scope`` before and after ``at_ns``, or None if no backup precedes it."""
     later, later_number = None, None
     for number in sorted(numbers, reverse=True):
         manifest = read(number)
@@ -70,7 +70,10 @@ def find_moment(numbers: Sequence[int], read: Callable[[int], Manifest], scope: 
 
 
 def parts_at(moment: Moment, scope: Scope, at_ns: int | None) -> list[ShardPart]:
-    """What to restore of both backups; ``at_ns`` None: all of one. Raises NotFound where it has no such part."""
+    """Return the shard parts to restore from both backups, or the whole earlier backup if ``at_ns`` is None.
+
+    Raises NotFound if the earlier backup does not contain ``scope``.
+    """
     earlier = chosen_shards(moment.earlier, scope)
     if at_ns is None:
         return [ShardPart(record) for record in earlier]
@@ -88,7 +91,7 @@ def parts_at(moment: Moment, scope: Scope, at_ns: int | None) -> list[ShardPart]
 
 
 def databases_at(moment: Moment) -> list[DatabaseEntry]:
-    """The databases of the earlier backup, with what the later one has besides."""
+    """Return the earlier backup's databases, plus the databases, retention policies and fields added later."""
     if moment.later is None:
         return moment.earlier.databases
     later = {database.name: database for database in moment.later.databases}
@@ -118,7 +121,7 @@ def _deletions(later: ShardRecord | None, at_ns: int) -> tuple[Tombstone, ...]:
 
 
 def _newest_ns(manifest: Manifest) -> int:
-    """No row or deletion of a backup is newer: rows are in files, and the owner wrote these after the rows came."""
+    """Return an upper bound on the versions in a backup. A file is always written after its rows arrive."""
     return max(
         manifest.taken_ns,
         *(file.modified_ns for shard in manifest.shards for file in shard.files),

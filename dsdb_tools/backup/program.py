@@ -26,9 +26,9 @@ _NICENESS = 10
 
 
 def run(words: Sequence[str], environ: Mapping[str, str]) -> int:
-    """Run ``backup`` or ``restore`` with the words after it; the exit code is 0, 1 after an error, 2 for wrong flags.
+    """Run ``backup`` or ``restore``. Return 0 on success, 1 on error, and 2 for an invalid command line.
 
-    The report goes to standard error, as in InfluxDB 1.x.
+    Progress is written to standard error, as in InfluxDB 1.x.
     """
     program, words = words[0], words[1:]
     command = _run_backup if program == "backup" else _run_restore
@@ -85,10 +85,10 @@ def _report(line: str) -> None:
 
 
 def main(words: Sequence[str]) -> int:
-    """Run the words of the command line with this process's environment.
+    """Run the command line with this process's environment, and return the exit code.
 
-    Checking the copied files takes a core, so a node on the same machine gets the processor first. A backup that is
-    told to end removes what it has copied, as after Ctrl-C, and its lock.
+    The process lowers its priority, because verification uses a whole core and a node may run on the same host. SIGTERM
+    is handled like Ctrl-C: the backup removes its partial files and releases its lock.
     """
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     os.nice(_NICENESS)

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from dsdbd.storage.shard.replica import Replica
 
 _SETTLE_S = 30.0
-"""Time for repair to bring missed rows to all owners, before rows count as missing."""
+"""How long to wait for anti-entropy repair to reach all owners before rows are reported as missing."""
 _POLL_S = 1.0
 
 
@@ -46,7 +46,7 @@ class _PolicyDigests(msgspec.Struct):
 
 
 class _EncodedRows(NamedTuple):
-    """Some rows of one measurement, encoded for one request."""
+    """A batch of rows from one measurement, encoded for one request."""
 
     row_count: int
     body: bytes
@@ -64,9 +64,9 @@ class Restore:
         self._rows = 0
 
     def run(self) -> None:
-        """Restore. Raises ShellError, CorruptData, NotFound, OSError; rows that were stored before an error stay.
+        """Run the restore. Raises ShellError, CorruptData, NotFound or OSError.
 
-        Running an interrupted restore again completes it.
+        Rows that were stored before an error are kept. Rerunning an interrupted restore completes it.
         """
         with open_backup(self._directory, self._options, self._report) as moment:
             self._restore(moment)
@@ -112,7 +112,7 @@ class Restore:
     # --- before the rows
 
     def _check_files(self, shards: list[ShardRecord]) -> None:
-        """Read every file. Raises CorruptData that names all missing and damaged ones."""
+        """Checksum every file. Raises CorruptData, which lists all missing and corrupt files."""
         problems = []
         for shard in shards:
             with self._directory.files.near(paths_of(shard)) as near:
@@ -127,7 +127,7 @@ class Restore:
             )
 
     def _prepare(self, moment: Moment, shards: list[ShardRecord]) -> None:
-        """Create the databases, policies, queries and users that the cluster does not have."""
+        """Create the databases, retention policies, continuous queries and users that the cluster does not have."""
         scope = self._options.scope
         policies = {shard.policy for shard in shards} if scope.shard else {scope.retention} - {""}
         databases = [
@@ -160,7 +160,7 @@ class Restore:
     # --- rows
 
     def _send_shard(self, part: ShardPart, target: tuple[str, str]) -> Digests:
-        """Send the rows of a shard; returns the digests of all its points."""
+        """Send a shard's rows to the cluster, and return the digests of all its points."""
         shard = part.record
         self._report(f"restoring db={target[0]} rp={target[1]} shard={shard.id}")
         with open_stored(self._directory.files, shard) as replica:
@@ -180,10 +180,11 @@ class Restore:
     # --- after the rows
 
     def _verify(self, target: tuple[str, str], expected: Digests, parts: list[ShardPart]) -> Compared:
-        """Compare a policy of the cluster with the rows that were sent; counts those that cannot be read there.
+        """Compare a restored retention policy with the rows that were sent, and count the missing and deleted rows.
 
-        Equal digests prove that all rows are there. They differ where the policy has other points too: then each row is
-        looked up, until _SETTLE_S is over, because repair may still be bringing rows to an owner that missed them.
+        Equal digests prove that all rows are present. The digests differ if the retention policy also has other points.
+        Each row is then looked up, with retries for up to _SETTLE_S, because repair may still be delivering rows to an
+        owner.
         """
         parameters = {"database": target[0], "retention": target[1]}
         deadline_s = time.monotonic() + _SETTLE_S
@@ -215,7 +216,7 @@ class Restore:
 
 
 def _encoded_rows(replica: Replica, part: ShardPart, measurement: str) -> Iterator[_EncodedRows]:
-    """The rows to restore of a measurement with their versions, without deleted ones, split into requests."""
+    """Yield a measurement's rows to restore, with their versions and without deleted rows, in request batches."""
     start_ns, end_ns = part.record.start_ns, part.record.end_ns
     for exported in replica.export(measurement, None, min_ns=start_ns, max_ns=end_ns - 1, below=None):
         if len(points := part.chosen(exported)):

@@ -1,4 +1,4 @@
-"""Decides which old backups of a directory `-keep` removes, and which files they still share with others. Pure."""
+"""Decides which old backups `-keep` removes, and which files the remaining backups still reference. Pure."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class BackupAge(NamedTuple):
-    """What decides how long a backup stays; ``is_whole``: it leaves no files out, as ``-since`` does."""
+    """The properties of a backup that retention uses. ``is_whole`` is False if ``-since`` omitted any files."""
 
     scope: Scope
     taken_ns: int
@@ -19,15 +19,16 @@ class BackupAge(NamedTuple):
 
 
 def age_of(manifest: Manifest) -> BackupAge:
-    """The same of a manifest, which is a thousand times as large."""
+    """Extract the properties that retention needs from a manifest, which is about a thousand times larger."""
     return BackupAge(manifest.scope, manifest.taken_ns, all(shard.whole for shard in manifest.shards))
 
 
 def outdated(backups: Mapping[int, BackupAge], keep: int, every_ns: int = 0) -> list[int]:
-    """Numbers of the backups that are older than the newest ``keep`` of the same scope as the newest of all.
+    """Return the numbers of the backups to remove, keeping the newest ``keep`` backups.
 
-    One backup counts in each ``every_ns``; the others go when they are twice as old as that. Backups of another scope
-    stay. A backup that leaves files out does not count as one of the newest: it cannot replace an older one.
+    Only backups with the same scope as the newest backup are considered. One backup is counted per ``every_ns``; the
+    backups in between are removed once they are older than twice ``every_ns``. A backup that omits files is not
+    counted, because it cannot replace an older backup.
     """
     if not backups:
         return []
@@ -45,9 +46,9 @@ def outdated(backups: Mapping[int, BackupAge], keep: int, every_ns: int = 0) -> 
 
 
 def expendable(backups: Mapping[int, BackupAge], planned: BackupAge, keep: int, every_ns: int = 0) -> list[int]:
-    """Return the backups that a full destination can lose early, because the ``planned`` backup would outdate them.
+    """Return the backups that can be removed early from a full destination, because ``planned`` supersedes them.
 
-    The newest whole backup of the scope is never among them, because the planned backup may still fail.
+    The newest complete backup of the scope is never included, because the planned backup may still fail.
     """
     last = newest_whole(backups, planned.scope)
     if last is None:
@@ -61,5 +62,5 @@ def newest_whole(backups: Mapping[int, BackupAge], scope: Scope) -> int | None:
 
 
 def referenced_paths(manifests: Iterable[Manifest]) -> set[str]:
-    """Paths of the files that the manifests refer to, relative to the directory of the backups."""
+    """Return the paths of the files that the manifests reference, relative to the destination."""
     return {file.path for manifest in manifests for shard in manifest.shards for file in shard.files if file.path}

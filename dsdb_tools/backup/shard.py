@@ -31,23 +31,23 @@ _SETTINGS = StoreSettings(read_cache_bytes=64 << 20)
 
 
 def paths_of(record: ShardRecord) -> list[str]:
-    """Paths of the files of a shard that are in the backup."""
+    """Return the paths of the shard's files that the backup contains."""
     return [file.path for file in record.files if file.path]
 
 
 @contextlib.contextmanager
 def open_stored(files: BackupFiles, record: ShardRecord) -> Iterator[Replica]:
-    """A shard for reading, wherever its files are. Raises as ``open_shard``, and what the place raises."""
+    """Open a backed-up shard from any destination. Raises the errors of ``open_shard`` and of the destination."""
     with files.near(paths_of(record)) as near, open_shard(near, record) as replica:
         yield replica
 
 
 @contextlib.contextmanager
 def open_shard(near: Mapping[str, Path], record: ShardRecord) -> Iterator[Replica]:
-    """A shard for reading, made of its files and its tombstones; ``near``: where the files are on this machine.
+    """Open a backed-up shard, with its tombstones, for reading. ``near`` maps backup paths to local paths.
 
-    The engine works on links in a temporary directory, so it cannot change the backup. The links get new numbers,
-    because files of several nodes may have the same one. Raises CorruptData, OSError.
+    The engine works on symlinks in a temporary directory, so it cannot modify the backup. The links are renumbered,
+    because files from different nodes may have the same number. Raises CorruptData or OSError.
     """
     with tempfile.TemporaryDirectory(prefix="dsdb-backup-") as scratch:
         root = Path(scratch)

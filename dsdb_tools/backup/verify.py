@@ -55,9 +55,9 @@ def _require_backups(directory: BackupDirectory, moment: Moment) -> None:
 
 
 def choose_backup(directory: BackupDirectory, options: RestoreOptions, report: Callable[[str], None]) -> Moment:
-    """The backup that the command line names, else the newest one, or both around a moment; reports which.
+    """Select the backup given by ``-number``, the two backups around ``-at``, or the newest backup.
 
-    Raises NotFound, CorruptData, ShellError.
+    The selection is passed to ``report``. Raises NotFound, CorruptData or ShellError.
     """
     if options.at_ns is not None:
         return _choose_moment(directory, options.scope, options.at_ns, report)
@@ -86,7 +86,7 @@ def _choose_moment(directory: BackupDirectory, scope: Scope, at_ns: int, report:
 
 
 def open_directory(options: RestoreOptions) -> BackupDirectory:
-    """The backups that the command line names. Raises ShellError for files of InfluxDB, which another command reads."""
+    """Open the destination to restore from. Raises ShellError if it holds InfluxDB files or a node's data."""
     path = Path(options.destination)
     if not is_bucket(options.destination) and is_node_directory(path):
         raise ShellError(f"{path} is a directory of a node, not a backup. To copy its points: {import_command(path)}")
@@ -103,7 +103,7 @@ def _holds_everything(directory: BackupDirectory, number: int) -> bool:
 
 
 def list_backups(options: RestoreOptions, show: Callable[[str], None]) -> None:
-    """Show one line for each backup. Raises NotFound where there is none, CorruptData, ShellError."""
+    """Print one line per backup. Raises NotFound if there are no backups, and CorruptData or ShellError."""
     directory = open_directory(options)
     directory.newest()
     for number in directory.numbers():
@@ -139,7 +139,7 @@ def _verify_shards(directory: BackupDirectory, shards: list[ShardRecord], report
 
 
 def checked_digests(replica: Replica, shard: ShardRecord) -> Digests:
-    """Digests of the points in a shard's files. Raises CorruptData where they differ from those of the copied owner."""
+    """Return the digests of a shard's points. Raises CorruptData if they differ from the manifest's digests."""
     digests = grid_digests(replica.digests())
     if shard.whole and shard.digests is not None and (differences := differing(shard.digests, digests)):
         raise CorruptData(
@@ -150,7 +150,7 @@ def checked_digests(replica: Replica, shard: ShardRecord) -> Digests:
 
 
 def summary(manifest: Manifest) -> str:
-    """Time, scope and size of a backup on one line."""
+    """Return a one-line summary of a backup's time, scope and size."""
     files = [file for shard in manifest.shards for file in shard.files]
     left_out = sum(1 for file in files if not file.path)
     return (
@@ -162,7 +162,7 @@ def summary(manifest: Manifest) -> str:
 
 
 def scope_text(scope: Scope) -> str:
-    """A scope in words, such as ``shard 3 of metrics.autogen``."""
+    """Describe a scope, such as ``shard 3 of metrics.autogen``."""
     if not scope.database:
         return f"shard {scope.shard}" if scope.shard else "everything"
     name = scope.database + (f".{scope.retention}" if scope.retention else "")

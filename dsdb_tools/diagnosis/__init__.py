@@ -1,5 +1,4 @@
-"""What a node and its machine say about themselves: `dsdb report` and `dsdb doctor`, part of the daemon's program.
+"""`dsdb report` and `dsdb doctor`: read-only diagnostics for a node and its host, run by the daemon executable.
 
-``machine_config`` finds the configuration that the node on this machine has or will have. Nothing here changes or ends
-anything.
+``machine_config`` finds the configuration that the local node uses or would use.
 """

@@ -60,7 +60,7 @@ Exit status: 0 all is well, 1 something needs attention, 2 the configuration or 
 
 
 class ReportOptions(msgspec.Struct, frozen=True):
-    """The command line of `dsdb report`."""
+    """The options of `dsdb report`."""
 
     server: ServerOptions
     path: Path
@@ -70,7 +70,7 @@ class ReportOptions(msgspec.Struct, frozen=True):
 
 
 class DoctorOptions(msgspec.Struct, frozen=True):
-    """The command line of `dsdb doctor`."""
+    """The options of `dsdb doctor`."""
 
     config: Path | None
     flags: Flags
@@ -78,7 +78,7 @@ class DoctorOptions(msgspec.Struct, frozen=True):
 
 
 def parse_report(words: Sequence[str], environ: Mapping[str, str]) -> ReportOptions | None:
-    """Parse the words after ``dsdb report``; None when they ask for help. Raises UsageError."""
+    """Parse the arguments of ``dsdb report``, or return None if they request help. Raises UsageError."""
     values: dict[str, Value] = {}
     files: list[str] = []
     unread = tuple(words)
@@ -102,7 +102,7 @@ def parse_report(words: Sequence[str], environ: Mapping[str, str]) -> ReportOpti
 
 
 def parse_doctor(words: Sequence[str]) -> DoctorOptions | None:
-    """Parse the words after ``dsdb doctor``; None when they ask for help. Raises UsageError."""
+    """Parse the arguments of ``dsdb doctor``, or return None if they request help. Raises UsageError."""
     parsed = parse_flags(DOCTOR_FLAGS, words)
     if parsed.switch("h") or parsed.switch("help"):
         return None

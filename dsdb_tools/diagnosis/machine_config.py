@@ -1,4 +1,4 @@
-"""Finds the configuration of the node on this machine: as its service starts it, or as it was started by hand."""
+"""Finds the local node's configuration, whether the node is run by the service or was started by hand."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ _STARTED_FLAG = re.compile(r"\0--?(config|join|hostname|cluster)(?:=|\0)([^\0]*)
 def machine_config(
     path: Path | None, flags: Flags, environ: Mapping[str, str], *, root: Path = Path("/"), port: int = DEFAULT_PORT
 ) -> Config:
-    """Return the configuration that ``discover`` finds, otherwise the one of the process that listens on ``port``.
+    """Return the configuration that ``discover`` finds, or the configuration of the process listening on ``port``.
 
-    Raises ConfigError with every error.
+    Raises ConfigError, which lists every error.
     """
     sources = discover(path, environ, root=root)
     if sources.path is None:
@@ -33,7 +33,10 @@ def machine_config(
 
 
 def _started(port: int, flags: Flags, environ: Mapping[str, str]) -> tuple[Path | None, Flags, Mapping[str, str]]:
-    """How the node at a port of this machine was started; what is given where there is none, or none to be seen."""
+    """Return the configuration path, flags and environment of the local node that listens on ``port``.
+
+    If no such process is visible, return no path and the given flags and environment.
+    """
     sockets = {one.inode for one in listening_sockets() if one.port == port and one.host in _LOCAL and not one.is_udp}
     node = next((one for one in visible_processes() if one.name == "dsdbd" and one.sockets & sockets), None)
     if node is None:
@@ -42,7 +45,7 @@ def _started(port: int, flags: Flags, environ: Mapping[str, str]) -> tuple[Path 
     try:
         words, variables = (os.fsdecode((process / name).read_bytes()) for name in ("cmdline", "environ"))
         directory = (process / "cwd").readlink()
-    except OSError:  # it has ended
+    except OSError:  # the process has exited
         return None, flags, environ
     given = dict(_STARTED_FLAG.findall(words))
     environ = {**environ, **dict(one.split("=", 1) for one in variables.split("\0") if "=" in one)}

@@ -1,4 +1,4 @@
-"""Which processes of this machine listen at a port, and which one is the node, as the kernel lists them in /proc."""
+"""Reads /proc to find the local listening sockets, the processes that own them, and the node's process."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ if TYPE_CHECKING:
 
 _PROC = Path("/proc")
 _LISTENING = {"tcp": "0A", "tcp6": "0A", "udp": "07", "udp6": "07"}
-"""The state of a socket that waits for senders, by table."""
+"""The state code of a listening socket in each /proc/net table."""
 _SOCKET = re.compile(r"socket:\[(\d+)\]")
 
 
 class ListeningSocket(NamedTuple):
-    """A socket that waits for connections or datagrams; ``uid``: its account, ``inode`` tells its process."""
+    """A listening TCP or UDP socket. ``uid`` is its owner, and ``inode`` links it to a process."""
 
     host: str
     port: int
@@ -30,7 +30,7 @@ class ListeningSocket(NamedTuple):
 
 
 class Process(NamedTuple):
-    """A process whose open files this user may see."""
+    """A process whose open files the current user can inspect."""
 
     pid: int
     name: str
@@ -39,7 +39,7 @@ class Process(NamedTuple):
 
 
 def listening_sockets(proc: Path = _PROC) -> list[ListeningSocket]:
-    """Every one of this machine, or container."""
+    """Return all listening sockets on this host, or in this container."""
     found = []
     for table, state in _LISTENING.items():
         with contextlib.suppress(OSError):
@@ -53,7 +53,7 @@ def listening_sockets(proc: Path = _PROC) -> list[ListeningSocket]:
 
 
 def _host(text: str) -> str:
-    """The address of a hexadecimal one, each four bytes of which have the order of this machine."""
+    """Decode a hexadecimal address from /proc/net, which is stored as 32-bit words in host byte order."""
     raw = bytes.fromhex(text)
     words = (int.from_bytes(raw[at : at + 4], "little").to_bytes(4) for at in range(0, len(raw), 4))
     address = ipaddress.ip_address(b"".join(words))
@@ -62,13 +62,13 @@ def _host(text: str) -> str:
 
 
 def visible_processes(proc: Path = _PROC) -> list[Process]:
-    """The processes whose open files may be seen: all for root, else those of this account."""
+    """Return the processes whose open files are visible: all processes for root, otherwise the user's own."""
     found = []
     for directory in proc.iterdir():
         if not directory.name.isdecimal():
             continue
         targets = set()
-        # A process may end, and a file be closed, at any moment.
+        # A process can exit or close a file at any time.
         with contextlib.suppress(OSError):
             for link in (directory / "fd").iterdir():
                 with contextlib.suppress(OSError):
@@ -80,7 +80,7 @@ def visible_processes(proc: Path = _PROC) -> list[Process]:
 
 
 class Account(NamedTuple):
-    """Who runs a process."""
+    """An operating system user account, with its groups."""
 
     uid: int
     name: str
@@ -88,7 +88,7 @@ class Account(NamedTuple):
 
 
 def account_of(uid: int) -> Account:
-    """The account with this number."""
+    """Return the account with the given user ID."""
     try:
         found = pwd.getpwuid(uid)
     except KeyError:
@@ -97,7 +97,10 @@ def account_of(uid: int) -> Account:
 
 
 def node_process(processes: Collection[Process], directories: Collection[Path]) -> Process | None:
-    """The process that has files of these directories open, and sockets, as a node has and a program that reads not."""
+    """Return the process that has both sockets and files under ``directories`` open, or None.
+
+    Requiring a socket distinguishes the node from a program that merely reads its files.
+    """
     roots = tuple(f"{directory.resolve()}{os.sep}" for directory in directories)
     others = (one for one in processes if one.sockets and one.pid != os.getpid())
     return next((one for one in others if any(file.startswith(roots) for file in one.files)), None)

@@ -23,17 +23,17 @@ EXIT_ATTENTION, EXIT_MISTAKES = 1, 2
 
 
 def main(words: Sequence[str]) -> int:
-    """Run the words of the command line with this process's environment."""
+    """Run the command line with this process's environment, and return the exit code."""
     hide_passwords()
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
-            # A terminal may not have the arrow before an advice.
+            # The terminal's encoding may not include the arrow that precedes advice.
             stream.reconfigure(errors="backslashreplace")
     return run(words, os.environ)
 
 
 def run(words: Sequence[str], environ: Mapping[str, str]) -> int:
-    """Run ``report`` or ``doctor`` with the words after it; the exit code is 1 after an error, 2 for wrong flags."""
+    """Run ``report`` or ``doctor``. The exit code is 1 on error, and 2 for an invalid command line."""
     program, words = words[0], words[1:]
     command = _report if program == "report" else _doctor
     return run_program(program, lambda: command(words, environ))

@@ -26,7 +26,7 @@ _Sections = dict[str, dict[str, str]]
 
 
 class AwsSettings(NamedTuple):
-    """How to reach the service. An empty string leaves the choice to the S3 library."""
+    """The connection settings for the S3 service. An empty string selects the S3 library's default."""
 
     endpoint: str
     scheme: str

@@ -1,4 +1,4 @@
-"""What a place for backups must be able to do, whatever it is."""
+"""The interface that every backup destination implements."""
 
 from __future__ import annotations
 
@@ -14,68 +14,68 @@ if TYPE_CHECKING:
 
 
 class BackupFiles(ABC):
-    """The files below one place, by paths relative to it. Methods raise OSError, those of a bucket ShellError too."""
+    """The files in a backup destination, by relative path. Methods raise OSError, or ShellError for a bucket."""
 
     keeps_content: ClassVar[bool]
-    """Whether the place itself notices and mends files that change, so that old ones need not be read again."""
+    """True if the storage guarantees the integrity of its files, so that old files need not be verified again."""
 
     def __init__(self, place: str) -> None:
         self.place = place
-        """The place in messages, without options and credentials."""
+        """The name of the destination for messages, without options or credentials."""
 
     def shown(self, path: str) -> str:
-        """A file in messages."""
+        """Return the full name of a file, for use in messages."""
         return f"{self.place}/{path}"
 
     @abstractmethod
     def names(self) -> list[str]:
-        """Names of the files and directories at the top; none where the place does not exist yet."""
+        """Return the names of the top-level files and directories, or an empty list if the destination is missing."""
 
     @abstractmethod
     def sizes(self) -> dict[str, int]:
-        """Size of every file in a directory, by path."""
+        """Return the size of every file in the destination's subdirectories, by path."""
 
     @abstractmethod
     def read(self, path: str) -> bytes:
-        """The content of a small file. Raises FileNotFoundError."""
+        """Return the contents of a small file. Raises FileNotFoundError."""
 
     @abstractmethod
     def write(self, path: str, content: bytes) -> None:
-        """Write a small file that only the owner of the place may read; after a crash it is whole or not there."""
+        """Atomically write a small file that only the destination's owner can read."""
 
     @abstractmethod
     def create(self, path: str) -> AbstractContextManager[BinaryIO]:
-        """A new file to write to, durable at the end of the block."""
+        """Create a file and open it for writing. The file is durable when the ``with`` block exits."""
 
     @abstractmethod
     def rename(self, path: str, new_path: str) -> None:
-        """Rename a file at the top; after a crash both names may be there, never none."""
+        """Rename a top-level file. After a crash, the file exists under at least one of the two names."""
 
     @abstractmethod
     def remove(self, paths: Iterable[str]) -> None:
-        """Remove files, missing ones too, and the directories that become empty."""
+        """Remove files, ignoring missing files, and remove any directories that become empty."""
 
     @abstractmethod
     def remove_tree(self, name: str) -> None:
-        """Remove a directory at the top with all its files; nothing happens where it is missing."""
+        """Remove a top-level directory and its contents, if it exists."""
 
     @abstractmethod
     def near(self, paths: Iterable[str]) -> AbstractContextManager[Mapping[str, Path]]:
-        """The files on a disk of this machine, by path, during the block. The paths of missing files lead nowhere."""
+        """Provide a local path for each file during the ``with`` block. A missing file's local path does not exist."""
 
     @abstractmethod
     def locked(self) -> AbstractContextManager[None]:
-        """Make the place, and exclude other backups from writing to it. Raises ShellError where one is under way."""
+        """Create the destination and lock it against other backups. Raises ShellError if a backup is in progress."""
 
     @abstractmethod
     def is_locked(self) -> bool:
-        """Whether the lock of this process still holds: then nobody else has written files since."""
+        """Return True if this process still holds the lock, which means that no other backup has written files."""
 
     @abstractmethod
     def protect(self, name: str) -> AbstractContextManager[str]:
-        """Announce during the block that a top-level file is being read, even if it is renamed in the meantime.
+        """Mark a top-level file as being read during the ``with`` block, even if it is renamed in the meantime.
 
-        Yields an empty string, or the reason why other programs cannot be told. The file need not exist.
+        Yields an empty string, or the reason why the file cannot be protected. The file need not exist.
         """
 
     @abstractmethod

@@ -1,4 +1,4 @@
-"""A path in a bucket with backups, by the protocol of S3."""
+"""A backup destination in an S3-compatible bucket."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from dsdbd.text.bucket_address import BucketAddress
 
 _LOCK = "writing."
-"""Prefix of the lease that a backup holds; a random number follows."""
+"""The name prefix of the lease that locks the destination for a backup. A random suffix follows it."""
 _TIMEOUT_S = 60.0
 _PIECE_BYTES = 1 << 20
 _ERROR_BYTES = 16_384
@@ -37,7 +37,7 @@ class BucketFull(ShellError):
 
 
 class BucketFiles(BackupFiles):
-    """The objects below a path of a bucket. The service makes each object appear whole or not at all.
+    """The objects under a path in an S3 bucket. The service creates each object atomically.
 
     The S3 library finds the credentials as AWS tools do; ``aws_settings`` resolves the other settings.
     """
@@ -56,33 +56,33 @@ class BucketFiles(BackupFiles):
                 endpoint_override=settings.endpoint or None,
                 tls_ca_file_path=settings.ca_bundle or None,
                 request_timeout=_TIMEOUT_S,
-                # What is not sent yet would be held in memory without a limit.
+                # Background writes would buffer unsent data in memory without a limit.
                 background_writes=False,
             )
 
     def names(self) -> list[str]:
-        """Names at the top."""
+        """Return the names of the top-level objects and directories."""
         return [info.base_name for info in self._listed("")]
 
     def sizes(self) -> dict[str, int]:
-        """Size of every file in a directory."""
+        """Return the size of every object in a subdirectory, by path."""
         files = (info for info in self._listed("", recursive=True) if info.type is fs.FileType.File)
         sizes = {info.path[len(self._root) + 1 :]: info.size for info in files}
         return {path: size_bytes for path, size_bytes in sizes.items() if "/" in path}
 
     def read(self, path: str) -> bytes:
-        """The content of a small file."""
+        """Return the contents of a small object."""
         with self._explained(path), self._system.open_input_stream(self._at(path)) as source:
             return bytes(source.read())
 
     def write(self, path: str, content: bytes) -> None:
-        """Write a small file."""
+        """Upload a small object."""
         with self.create(path) as target:
             target.write(content)
 
     @contextlib.contextmanager
     def create(self, path: str) -> Iterator[BinaryIO]:
-        """As for all places. Raises ShellError where another backup has taken the lock."""
+        """Open a new object for writing. Raises ShellError if another backup has taken over the lock."""
         if not self.is_locked():
             raise ShellError(
                 f"another backup has begun to write to {self.place}, because this one stood still for more than "
@@ -94,7 +94,7 @@ class BucketFiles(BackupFiles):
                 yield target
                 target.close()
             except BaseException:
-                # Closing stores what was written so far, and without it the memory of the process keeps it.
+                # Close the stream to free its buffers. Closing uploads the partial object, so delete it afterwards.
                 with contextlib.suppress(OSError):
                     target.close()
                 with contextlib.suppress(OSError):
@@ -102,14 +102,14 @@ class BucketFiles(BackupFiles):
                 raise
 
     def rename(self, path: str, new_path: str) -> None:
-        """Rename a file at the top."""
+        """Rename a top-level object by copying it and deleting the original."""
         # Not ``move``: it would report the failure of the directory marker that ``_deleting`` ignores.
         with self._explained(path):
             self._system.copy_file(self._at(path), self._at(new_path))
         self.remove([path])
 
     def remove(self, paths: Iterable[str]) -> None:
-        """Remove files and directories that become empty."""
+        """Remove objects, and any directories that become empty."""
         directories = set()
         for path in paths:
             with self._deleting(path):
@@ -121,7 +121,7 @@ class BucketFiles(BackupFiles):
                 self.remove_tree(name)
 
     def remove_tree(self, name: str) -> None:
-        """Remove a directory at the top."""
+        """Remove a top-level directory and all objects in it."""
         with self._deleting(name):
             self._system.delete_dir(self._at(name))
 
@@ -138,8 +138,8 @@ class BucketFiles(BackupFiles):
 
     @contextlib.contextmanager
     def near(self, paths: Iterable[str]) -> Iterator[Mapping[str, Path]]:
-        """Copies of the files, for which this machine needs the space."""
-        # Not /tmp, which may be memory.
+        """Download the files to a temporary directory, and yield their local paths. This needs local disk space."""
+        # Avoid /tmp, which may be backed by memory.
         parent = os.environ.get("TMPDIR") or ("/var/tmp" if Path("/var/tmp").is_dir() else None)  # noqa: S108
         with tempfile.TemporaryDirectory(prefix="dsdb-bucket-", dir=parent) as scratch:
             copies = {path: Path(scratch) / str(number) for number, path in enumerate(paths)}
@@ -160,11 +160,11 @@ class BucketFiles(BackupFiles):
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        """As for all places. Two that begin at the same moment may both be refused, never both admitted.
+        """Lock the destination with a lease. Two backups that start together may both fail, but never both succeed.
 
-        Each writes its own lock first and then looks for others, and the service lists what was written before. The
-        clock of the service alone decides how old a lock is. Its holder renews it, and looks for it before it writes a
-        file, because another may take over from a program that stood still.
+        Each backup writes its own lease and then lists the other leases, relying on read-after-write consistency. Only
+        the service's clock determines a lease's age. The holder renews its lease and checks it before writing each
+        file, because another backup may take over from a stalled process.
         """
         lock = _LOCK + secrets.token_hex(8)
         with self._lease(lock):
@@ -177,7 +177,7 @@ class BucketFiles(BackupFiles):
                 self._lock = ""
 
     def is_locked(self) -> bool:
-        """Whether no other backup has taken the lock from this one."""
+        """Return True unless another backup has taken over the lock."""
         return not self._lock or self._info(self._lock).type is fs.FileType.File
 
     @contextlib.contextmanager
@@ -204,7 +204,10 @@ class BucketFiles(BackupFiles):
         return leases.held(lambda: self.write(name, b""), lambda: self.remove([name]))
 
     def _current_leases(self, lock: str, is_wanted: Callable[[str], object]) -> list[str]:
-        """Return the wanted leases that have not expired, and remove the others. ``lock`` gives the service's time."""
+        """Return the unexpired leases that ``is_wanted`` selects, and remove the expired leases.
+
+        The modification time of ``lock`` serves as the service's current time.
+        """
         renewed = {info.base_name: info.mtime for info in self._listed("")}
         if lock not in renewed:
             raise ShellError(f"this backup has lost its lock on {self.place}: run it again")

@@ -1,4 +1,4 @@
-"""Opens the place that a user names."""
+"""Opens the backup destination that the user specified."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ if TYPE_CHECKING:
 
 
 def open_destination(text: str) -> BackupFiles:
-    """The files of a directory, or of ``s3://bucket/path``, whose address was checked before. Raises ShellError."""
+    """Open a directory or an already validated ``s3://bucket/path`` address. Raises ShellError."""
     if is_bucket(text):
-        # Loaded only where it is needed: it takes longer than the rest of most commands.
+        # Imported on demand, because the import takes longer than most commands.
         from dsdb_tools.backup.files.bucket import BucketFiles
 
         return BucketFiles(parse_bucket(text))

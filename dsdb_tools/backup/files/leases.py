@@ -1,7 +1,7 @@
-"""Leases: empty files through which a program tells other hosts that it is using the destination.
+"""Leases: empty files with which a process signals to other hosts that it is using a backup destination.
 
-The holder rewrites its lease every minute. A lease that was not renewed for ten minutes, by the clock of the storage,
-belongs to a program that has crashed.
+The holder rewrites its lease every minute. If a lease has not been renewed for ten minutes, by the storage's clock, its
+holder is assumed to have crashed.
 """
 
 from __future__ import annotations

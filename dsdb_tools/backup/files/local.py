@@ -1,4 +1,4 @@
-"""A directory with backups."""
+"""A backup destination in a local or mounted directory."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class LocalFiles(BackupFiles):
-    """The files below the directory ``path``."""
+    """The backup files under the directory ``path``."""
 
     keeps_content = False
 
@@ -29,11 +29,11 @@ class LocalFiles(BackupFiles):
         self._path = path
 
     def names(self) -> list[str]:
-        """Names at the top."""
+        """Return the names of the top-level files and directories."""
         return [entry.name for entry in self._path.iterdir()] if self._path.is_dir() else []
 
     def sizes(self) -> dict[str, int]:
-        """Size of every file in a directory."""
+        """Return the size of every file in a subdirectory, by path."""
         return {
             str(path.relative_to(self._path)): path.stat().st_size
             for path in self._path.glob("*/**/*")
@@ -41,17 +41,17 @@ class LocalFiles(BackupFiles):
         }
 
     def read(self, path: str) -> bytes:
-        """The content of a small file."""
+        """Return the contents of a small file."""
         return (self._path / path).read_bytes()
 
     def write(self, path: str, content: bytes) -> None:
-        """Write a small file."""
+        """Atomically write a small file with mode 0600."""
         with name_file_in_errors(self._path / path):
             durable_files.write_atomic(self._path / path, content, mode=0o600)
 
     @contextlib.contextmanager
     def create(self, path: str) -> Iterator[BinaryIO]:
-        """A new file to write to."""
+        """Create a file for writing, and sync it to disk when the ``with`` block exits."""
         target = self._path / path
         durable_files.make_dirs(target.parent, mode=0o700)
         with name_file_in_errors(target), target.open("wb") as file:
@@ -61,34 +61,34 @@ class LocalFiles(BackupFiles):
         durable_files.fsync_dir(target.parent)
 
     def rename(self, path: str, new_path: str) -> None:
-        """Rename a file at the top."""
+        """Durably rename a top-level file."""
         (self._path / path).rename(self._path / new_path)
         durable_files.fsync_dir(self._path)
 
     def remove(self, paths: Iterable[str]) -> None:
-        """Remove files and directories that become empty."""
+        """Remove files, and any directories that become empty."""
         for name in paths:
             path = self._path / name
             path.unlink(missing_ok=True)
             for directory in path.parents[: name.count("/")]:
-                # Not empty, or removed already.
+                # The directory may not be empty, or may already have been removed.
                 with contextlib.suppress(OSError):
                     directory.rmdir()
         durable_files.fsync_dir(self._path)
 
     def remove_tree(self, name: str) -> None:
-        """Remove a directory at the top."""
+        """Remove a top-level directory and its contents, if it exists."""
         if (self._path / name).is_dir():
             durable_files.remove_tree(self._path / name)
 
     @contextlib.contextmanager
     def near(self, paths: Iterable[str]) -> Iterator[Mapping[str, Path]]:
-        """The files themselves."""
+        """Yield the paths of the original files, which are already local."""
         yield {path: self._path / path for path in paths}
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        """As for all places; the lock ends with the process, however that ends."""
+        """Create the directory and lock it with flock. The kernel releases the lock if the process dies."""
         durable_files.make_dirs(self._path, mode=0o700)
         fd = os.open(self._path, os.O_RDONLY | os.O_DIRECTORY)
         try:
@@ -102,7 +102,7 @@ class LocalFiles(BackupFiles):
             os.close(fd)
 
     def is_locked(self) -> bool:
-        """The lock of a process ends with it."""
+        """Return True, because a running process cannot lose its flock."""
         return True
 
     @contextlib.contextmanager
@@ -132,7 +132,7 @@ class LocalFiles(BackupFiles):
                 continue
             name, host = lease
             with contextlib.suppress(FileNotFoundError):
-                # This host's readers hold the lock, too, so there is no need to wait for the lease of a crashed one.
+                # Local readers also hold the file lock, so a crashed local reader's lease can be ignored.
                 is_local = bool(host) and host == _boot_id()
                 if not is_local and self._now_s() - (self._path / entry).stat().st_mtime < leases.EXPIRY_S:
                     found.add(name)
@@ -141,7 +141,7 @@ class LocalFiles(BackupFiles):
         return found & names.keys()
 
     def _now_s(self) -> float:
-        """Return the time of the file server, which also dates the leases."""
+        """Return the current time of the file server, whose clock also sets the leases' modification times."""
         os.utime(self._path)
         return self._path.stat().st_mtime
 
@@ -164,7 +164,7 @@ def _has_reader(path: Path) -> bool:
 
 
 def _boot_id() -> str:
-    """Return the ID of the running kernel, which all processes that share its locks have in common."""
+    """Return the kernel's boot ID, which is the same for all processes that can see each other's file locks."""
     try:
         return Path("/proc/sys/kernel/random/boot_id").read_text().strip().replace("-", "")
     except OSError:

@@ -1,1 +1,1 @@
-"""Measures what a node has against what it needs: ``examination`` runs the ``*_checks``, which give findings."""
+"""`dsdb doctor`: compares a host with a node's requirements. ``examination`` runs the ``*_checks`` modules."""

@@ -1,4 +1,4 @@
-"""The addresses of a node: whether its names resolve, whether others can use them, and who has its ports."""
+"""Checks a node's addresses: whether they resolve, whether peers can use them, and which process holds each port."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _OVER_UDP = frozenset({"collectd", "udp"})
 
 
 class BindAddress(NamedTuple):
-    """An address that the node listens at, and the setting that says so."""
+    """An address that the node listens on, and the setting that defines it."""
 
     setting: str
     address: str
@@ -34,7 +34,7 @@ class BindAddress(NamedTuple):
 
 
 def bind_addresses(config: Config) -> list[BindAddress]:
-    """The addresses of every service that is switched on; each once."""
+    """Return the distinct listen addresses of all enabled services."""
     found: dict[tuple[str, bool], BindAddress] = {}
     for section in SECTIONS.values():
         for _, entry in section.entries(config):
@@ -52,7 +52,7 @@ def bind_addresses(config: Config) -> list[BindAddress]:
 
 
 def name_findings(config: Config, peers: Iterable[str]) -> Iterator[Finding]:
-    """Whether other machines can use the name of this node, where it has peers on others."""
+    """Yield a finding on whether other hosts can use this node's advertised name."""
     addresses, notes = advertise(config, socket.gethostname())
     problems = [*notes, *misleading_names(config)]
     host = split_address(addresses.tcp)[0]
@@ -76,7 +76,10 @@ def port_findings(
     *,
     answers: bool,
 ) -> Iterator[Finding]:
-    """Who has each port. ``node``: the process of the node; ``answers``: whether one answers at the API."""
+    """Yield a finding for each port, which reports the process that holds it.
+
+    ``node`` is the node's process, if it is visible. ``answers`` is True if a node responds at the API address.
+    """
     for one in wanted:
         subject, needed = f"port {split_address(one.address)[1]}", "free, or this node's"
         hosts = _hosts(one.address)
@@ -109,7 +112,7 @@ def port_findings(
 
 
 def _hosts(address: str) -> set[str]:
-    """The numeric addresses; empty where the name does not resolve."""
+    """Return the IP addresses that an address resolves to, or an empty set if it does not resolve."""
     host, port = split_address(address)
     if host in WILDCARDS:
         return {host}

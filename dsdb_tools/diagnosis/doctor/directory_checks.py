@@ -1,4 +1,4 @@
-"""The directories of a node: who may use them, what disks they are on, and how long a sync takes there."""
+"""Checks a node's directories: their permissions, their disks, and their fsync latency."""
 
 from __future__ import annotations
 
@@ -28,19 +28,19 @@ if TYPE_CHECKING:
 _SYNCS = 20
 _SYNCED_BYTES = 4096
 _SLOW_S = 0.02
-"""A write waits for one sync of each owner."""
+"""The fsync latency that triggers a warning. Every write waits for one fsync on each owner."""
 _SYNC_NEEDED = f"at most {_SLOW_S * 1000:g} ms"
 _IN_BACKGROUND = frozenset({"data"})
-"""Directories whose syncs no write waits for."""
+"""The directories whose fsync latency does not delay writes."""
 _SILENT_S = 10.0
 _SHOWN_FILES = 1_000
-"""Files of a directory whose owner is looked at."""
+"""The maximum number of files per directory whose permissions are checked."""
 _IN_MEMORY = frozenset({"tmpfs", "ramfs"})
 _REMOTE = frozenset({"nfs", "nfs4", "cifs", "smb3", "9p", "fuse.sshfs", "ceph", "glusterfs"})
 
 
 def directory_findings(directories: Mapping[str, Path], reserve_bytes: int, account: Account) -> Iterator[Finding]:
-    """Findings about each directory, and about each disk. A disk that does not answer holds up nothing."""
+    """Yield findings for each directory and each disk. A hung disk is reported after a timeout."""
     for name, directory in directories.items():
         found: list[Finding] = []
         checks = threading.Thread(target=_check_directory, args=(name, directory, account, found), daemon=True)
@@ -68,7 +68,7 @@ def _check_directory(name: str, directory: Path, account: Account, found: list[F
 
 
 def _usable(name: str, directory: Path, account: Account) -> Finding:
-    """Whether the account may use a directory, or make it."""
+    """Check that the account can use the directory, or can create it."""
     subject, needed = f"directory {name}", f"usable by the account {account.name}"
     try:
         refuse_unmounted([directory])
@@ -104,7 +104,7 @@ def _usable(name: str, directory: Path, account: Account) -> Finding:
 
 
 def _may(path: Path, account: Account, wanted: int) -> bool:
-    """Whether the mode of a path lets the account read (4), write (2) and enter (1)."""
+    """Return True if the account has the ``wanted`` permission bits on a path: read 4, write 2, execute 1."""
     found = path.stat()
     if account.uid == os.geteuid():
         return os.access(path, wanted, effective_ids=True)
@@ -115,7 +115,7 @@ def _may(path: Path, account: Account, wanted: int) -> bool:
 
 
 def _files(directory: Path) -> Iterator[Path]:
-    """Some files: those made by another account, after a start by hand, are among the newest and at the top."""
+    """Yield a sample of files, top down. Files that another account created are usually near the top."""
     seen = 0
     for parent, _, names in os.walk(directory):
         for name in names:
@@ -128,7 +128,7 @@ def _files(directory: Path) -> Iterator[Path]:
 
 
 def _sync_time(name: str, directory: Path) -> Finding:
-    """Append to a file of its own as the log does, and remove it. Raises OSError."""
+    """Measure the fsync latency by appending to a temporary file, as the WAL does. Raises OSError."""
     took_s = []
     with tempfile.NamedTemporaryFile(dir=directory, prefix=".dsdb-doctor-") as file:
         for _ in range(_SYNCS):
@@ -148,7 +148,7 @@ def _sync_time(name: str, directory: Path) -> Finding:
 
 
 def _disks(directories: Mapping[str, Path], reserve_bytes: int) -> Iterator[Finding]:
-    """A finding for each file system with the directories that are on it."""
+    """Yield a finding for each file system that holds any of the directories."""
     together: dict[int, list[str]] = {}
     for name, directory in directories.items():
         with contextlib.suppress(OSError):

@@ -37,7 +37,7 @@ _TIMEOUT_S = 3.0
 
 
 def examine(options: DoctorOptions, environ: Mapping[str, str]) -> tuple[list[Finding], bool]:
-    """The findings, and whether the configuration can be used; without one only the machine is measured."""
+    """Return the findings, and whether the configuration is valid. If it is not, only the host is checked."""
     service = find_service(options.config, environ)
     if service is not None and service.is_hidden:
         hidden = Finding(
@@ -96,14 +96,14 @@ def _stored_points(config: Config) -> Iterator[Finding]:
         problems = [] if identity is None else marks.foreign_directories(identity)
     except StartError as error:
         if isinstance(error.__cause__, OSError):
-            return  # The check of the directories reports it.
+            return  # The directory check reports this error.
         problems = [marks.with_import_advice(error.message)]
     for problem in problems:
         yield Finding(Urgency.FAIL, "stored points", "not usable by this node", "this node's own directories", problem)
 
 
 def _settings(config: Config, peers: list[str]) -> Iterator[Finding]:
-    """What the start of the node would say about the configuration and its secrets."""
+    """Yield the warnings about the configuration and its secrets that the node would log at startup."""
     subject = "configuration"
     yield Finding(Urgency.PASS, subject, str(config.source or "built-in defaults"), _NEEDED)
     for event, values in config.warnings:
@@ -115,7 +115,7 @@ def _settings(config: Config, peers: list[str]) -> Iterator[Finding]:
 
 
 def _secret(config: Config, peers: list[str]) -> Iterator[Finding]:
-    """What is wrong with the cluster secret; nothing where only the account of the node may see it."""
+    """Yield any problem with the cluster secret. Nothing is reported if this user cannot read the file."""
     path = config.meta.cluster_secret_file or config.meta.dir / FILE_NAME
     subject, needed = "cluster secret", "that of the other nodes"
     try:
@@ -134,7 +134,7 @@ def _secret(config: Config, peers: list[str]) -> Iterator[Finding]:
 
 
 def _account(config: Config, node: Process | None, sockets: Iterable[ListeningSocket]) -> Account:
-    """The account that runs the node: that of its process, or of its socket, that of the service, or this one."""
+    """Return the node's account: the owner of its process or socket, the service account, or the current user."""
     if node is not None:
         return account_of(Path(f"/proc/{node.pid}").stat().st_uid)
     port = split_address(config.http.bind_address)[1]
@@ -148,7 +148,7 @@ def _account(config: Config, node: Process | None, sockets: Iterable[ListeningSo
 
 
 def _answers(config: Config) -> bool:
-    """Whether a node answers at the address of the API, also one whose process this user cannot see."""
+    """Return True if a node responds at the API address, even if this user cannot see its process."""
     host, port = split_address(config.http.bind_address)
     use_tls = config.http.https_enabled
     client = Client(Endpoint("localhost" if host in WILDCARDS else host, port, use_tls, unsafe_ssl=use_tls))

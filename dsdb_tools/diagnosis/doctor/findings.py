@@ -1,4 +1,4 @@
-"""What `dsdb doctor` found: a measured value, what is needed, and what to change. Pure."""
+"""The findings of `dsdb doctor`, each with a measured value, the requirement and advice. Pure."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from dsdb_cli.output.table import join_cells, padded_rows
 
 
 class Urgency(enum.IntEnum):
-    """How soon something has to change; the names are those of `dsdb status`."""
+    """The severity of a finding. The names match the states in `dsdb status`."""
 
     FAIL = 0
-    """The node does not start, or loses points."""
+    """The node cannot start, or may lose data."""
     WARN = 1
     PASS = 2
 
 
 class Finding(NamedTuple):
-    """One line; ``advice`` is empty where nothing has to change."""
+    """The result of one check. ``advice`` is empty if nothing needs to change."""
 
     urgency: Urgency
     subject: str
@@ -29,7 +29,7 @@ class Finding(NamedTuple):
 
 
 def judged(subject: str, measured: str, needed: str, advice: str, *, urgency: Urgency | None) -> Finding:
-    """A finding with its advice if it has an urgency, else one that is well."""
+    """Return a passing finding if ``urgency`` is None, otherwise a finding with that urgency and the advice."""
     return (
         Finding(Urgency.PASS, subject, measured, needed)
         if urgency is None
@@ -38,12 +38,12 @@ def judged(subject: str, measured: str, needed: str, advice: str, *, urgency: Ur
 
 
 def ordered(findings: Iterable[Finding]) -> list[Finding]:
-    """The most urgent first, else as they were found."""
+    """Sort the findings by urgency, most urgent first, and otherwise keep their order."""
     return sorted(findings, key=lambda finding: finding.urgency)
 
 
 def finding_lines(findings: Sequence[Finding]) -> list[str]:
-    """A line for each finding, and its advice below it."""
+    """Format the findings as a table, with any advice on the line below its finding."""
     rows = [("STATE", "WHAT", "MEASURED", "NEEDED")]
     rows += [(one.urgency.name.lower(), one.subject, one.measured, one.needed) for one in findings]
     lines = []
@@ -55,7 +55,7 @@ def finding_lines(findings: Sequence[Finding]) -> list[str]:
 
 
 def documents(findings: Iterable[Finding]) -> list[dict[str, str]]:
-    """The findings as JSON documents."""
+    """Convert the findings to JSON-serializable dictionaries."""
     return [
         {
             "state": one.urgency.name.lower(),

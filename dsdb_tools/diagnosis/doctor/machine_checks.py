@@ -1,4 +1,4 @@
-"""Processors, memory, open files, clock and compiled modules: what this machine has, and what a node needs."""
+"""Checks the host's CPUs, memory, open file limit, clock and compiled modules against a node's requirements."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ if TYPE_CHECKING:
     from dsdbd.config import Config
 
 _LEAST_FILES = 4096
-"""A quarter is for the storage, whose queries open hundreds of segments; the others are connections."""
+"""The recommended open file limit. A quarter is reserved for segment files, and the rest for connections."""
 
 
 def machine_findings(config: Config | None, pid: int | None) -> Iterator[Finding]:
-    """``pid``: the running node, whose limits count; None where it does not run."""
+    """Yield the findings for this host. ``pid`` is the running node, whose limits are checked, or None."""
     count = usable_cpus()
     yield judged(
         "processors",
@@ -74,10 +74,10 @@ def _memory(config: Config) -> Finding:
 
 
 def _open_files(config: Config | None, pid: int | None) -> float:
-    """Files that the node may open. One that does not run gets those of this shell; its service raises the limit."""
+    """Return the node's open file limit. For a stopped node, assume this shell's limit, or a service's hard limit."""
     limit, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     if pid is not None:
-        with contextlib.suppress(PermissionError):  # root of a container may not ask
+        with contextlib.suppress(PermissionError):  # root in a container may be denied
             limit, most = resource.prlimit(pid, resource.RLIMIT_NOFILE)
     if pid is None and is_of_service(config):
         limit = most

@@ -1,4 +1,4 @@
-"""The other nodes that the configuration or the metadata name: their answers and their clocks."""
+"""Checks the reachability, latency and clocks of the peers listed in the configuration or the metadata."""
 
 from __future__ import annotations
 
@@ -24,16 +24,16 @@ if TYPE_CHECKING:
 _REQUESTS = 3
 _TIMEOUT_S = 3.0
 _FAR_S = RaftTimings().append_period_s
-"""Heartbeats come so often; a longer way costs elections."""
+"""The round-trip time that triggers a warning. It equals the Raft heartbeat interval; more can cause elections."""
 _CLOCKS_APART_S = 1.0
-"""From here on the nodes name a wrong clock, too."""
+"""The clock skew that triggers a warning. The nodes use the same threshold."""
 
 
 def known_peers(config: Config) -> list[str]:
-    """Addresses of the other nodes: those of the metadata, or before this node is a member those that it joins."""
+    """Return the peer addresses from the metadata, or the join list if this node is not yet a member."""
     try:
         state, identity = read_metadata(config.meta.dir).state, load_identity(config.meta.dir)
-    except (OSError, CorruptData, StartError):  # not this user's, or being written at this moment
+    except (OSError, CorruptData, StartError):  # unreadable for this user, or being written
         return list(config.join)
     if not state.nodes or identity is None:
         return list(config.join)
@@ -41,7 +41,7 @@ def known_peers(config: Config) -> list[str]:
 
 
 def peer_findings(peers: Iterable[str]) -> Iterator[Finding]:
-    """What each peer answers to a ping."""
+    """Ping each peer, and yield findings for its latency and its clock."""
     for peer in peers:
         yield from _ask(peer)
 
@@ -83,7 +83,7 @@ def _ask(peer: str) -> Iterator[Finding]:
 
 
 def clocks_apart_s(date: str, sent_s: float, received_s: float) -> float:
-    """The least difference to a clock that showed ``date``, in whole seconds, between two moments of this clock."""
+    """Return a lower bound on the clock skew, given a peer's ``Date`` header and the local request times."""
     try:
         shown_s = parsedate_to_datetime(date).timestamp()
     except ValueError:

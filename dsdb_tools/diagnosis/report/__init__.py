@@ -1,6 +1,6 @@
-"""Packs what a question to others needs.
+"""`dsdb report`: collects diagnostics into an archive for a bug report.
 
-``node_files`` makes the texts that only the machine of a node can give. The daemon serves them at
-``/debug/report``, and ``gathering`` makes them where no node answers, else it adds what the API tells. ``privacy``
-removes from all of it what is nobody else's business, using ``literals`` for statements and ``log_privacy`` for logs.
+``node_files`` generates the files that are available only on the node's host. The daemon serves them at
+``/debug/report``. ``gathering`` fetches them along with other API responses, or generates them locally if the node is
+unreachable. ``privacy`` removes private data, using ``literals`` for statements and ``log_privacy`` for logs.
 """

@@ -1,4 +1,4 @@
-"""Writes texts as an archive that people can open everywhere."""
+"""Writes text files to a zip or tar archive."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _TAR = (".tar.gz", ".tgz")
 
 
 def write_archive(path: Path, file: BinaryIO, texts: Mapping[str, str]) -> None:
-    """Write the texts to ``file``, in a directory named like ``path``, whose name also chooses tar or zip."""
+    """Write ``texts`` to ``file`` as an archive. ``path`` determines the format and the top-level directory."""
     directory = path.name.split(".")[0] or "report"
     if not path.name.lower().endswith(_TAR):
         with zipfile.ZipFile(file, "w", zipfile.ZIP_DEFLATED) as archive:

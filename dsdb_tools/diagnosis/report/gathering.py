@@ -1,4 +1,4 @@
-"""Gathers the files of a report from a node and from this machine, and writes the archive."""
+"""Collects the files of a report from a node and from the local host, and writes the archive."""
 
 from __future__ import annotations
 
@@ -71,13 +71,13 @@ Names and addresses are in it"""
 
 
 class Report(msgspec.Struct):
-    """The files by name, and why others are missing."""
+    """The contents of the collected files, and the reason for each missing file, by file name."""
 
     files: dict[str, str] = msgspec.field(default_factory=dict)
     missing: dict[str, str] = msgspec.field(default_factory=dict)
 
     def add(self, name: str, make: Callable[[], str]) -> None:
-        """Add a file, or the reason why it cannot be had."""
+        """Add the file that ``make`` returns, or record why it could not be collected."""
         try:
             self.files[name] = make()
         except ShellError as error:
@@ -86,12 +86,12 @@ class Report(msgspec.Struct):
             self.missing[name] = f"{error.filename or 'this machine'}: {error.strerror or error}"
 
     def clean(self, clean: Callable[[str], str]) -> None:
-        """Clean every text."""
+        """Apply ``clean`` to every file and to the reasons for missing files."""
         self.files = {name: clean_file(name, text, clean) for name, text in self.files.items()}
         self.missing = {name: clean(reason) for name, reason in self.missing.items()}
 
     def contents(self, source: str, *, anonymous: bool) -> str:
-        """The list of what is in it, and what is not."""
+        """Return the table of contents, which lists the collected and the missing files."""
         rows = [(name, _ABOUT.get(name, ""), size_text(len(text.encode()))) for name, text in self.files.items()]
         lines = [f"DSDB {VERSION}, {time.strftime('%Y-%m-%dT%H:%M:%SZ', time.gmtime())}, {source}", ""]
         lines += table_lines(rows)
@@ -102,7 +102,7 @@ class Report(msgspec.Struct):
 
 
 def write_report(options: ReportOptions, environ: Mapping[str, str]) -> str:
-    """Gather and write the archive; returns its list of contents. Raises ShellError, OSError."""
+    """Collect the report, write the archive, and return its table of contents. Raises ShellError or OSError."""
     try:
         descriptor = os.open(options.path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     except FileExistsError:
@@ -118,7 +118,7 @@ def write_report(options: ReportOptions, environ: Mapping[str, str]) -> str:
 
 
 def _gather(options: ReportOptions, environ: Mapping[str, str]) -> tuple[Report, str]:
-    """The cleaned files and their list. Raises ShellError where there is nothing to report."""
+    """Return the sanitized report and its table of contents. Raises ShellError if nothing can be collected."""
     report = Report()
     on_this_machine = is_loopback(options.server.host)
     names: dict[str, set[str]] = {}
@@ -154,7 +154,7 @@ def _gather(options: ReportOptions, environ: Mapping[str, str]) -> tuple[Report,
 
 
 def _add_node(report: Report, client: Client) -> None:
-    """What the node tells: its pages, and the files that only its machine can give."""
+    """Add the node's API responses, and the files that the node collects on its host."""
     for name, path in _PAGES.items():
         report.add(name, functools.partial(_page, client, path))
     try:
@@ -164,10 +164,10 @@ def _add_node(report: Report, client: Client) -> None:
 
 
 def _page(client: Client, path: str) -> str:
-    """The text of a page. Raises ShellError where the node refuses it."""
+    """Fetch an API endpoint and return the response body. Raises ShellError if the node rejects the request."""
     answer = client.open("GET", path, timeout_s=_TIMEOUT_S)
     text = b"".join(client.pieces(answer)).decode(errors="replace")
-    # An ill node tells its health with 503.
+    # An unhealthy node responds to /health with 503, and that body belongs in the report.
     if answer.status >= 400 and path != _PAGES["health.json"]:
         hint = "; give -username and -password of an administrator" if answer.status in (401, 403) else ""
         raise ShellError(f"{client.endpoint.url} rejected {path.partition('?')[0]} with status {answer.status}{hint}")
