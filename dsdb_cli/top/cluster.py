@@ -155,7 +155,9 @@ class ClusterSource:
         try:
             return msgspec.convert(document, Cluster, strict=False)  # numbers were decoded as strings
         except msgspec.ValidationError as error:
-            raise BadAnswer(f"{self._client.endpoint.url} answers {PATH} with something else: {error}") from error
+            raise BadAnswer(
+                f"{self._client.endpoint.url} returned an unexpected response to {PATH}: {error}"
+            ) from error
 
     def _ask_other(self) -> bool:
         """Switch to the next reachable node. Return False if no other node is reachable."""
@@ -177,4 +179,4 @@ class ClusterSource:
         """Kill a query and return a message that describes the outcome. Raises ShellError."""
         answer = self._client.query(f'KILL QUERY {running.query.qid} ON "{running.host}"', timeout_s=_TIMEOUT_S)
         error = answer.first_error()
-        return f"query {running.query.qid} on {running.host}: {error or 'told to end'}"
+        return f"query {running.query.qid} on {running.host}: {error or 'kill requested'}"

@@ -152,7 +152,7 @@ class LiveScreen:
             self._select(0)
         self._asks = any(is_same(one, self._selected) for one in queries)
         if not self._asks:
-            self._reader.outcome = "the chosen query has ended" if self._selected else "no query runs"
+            self._reader.outcome = "the selected query has finished" if self._selected else "no queries are running"
             self._selected = None
 
     def _end_query(self) -> None:
@@ -184,13 +184,13 @@ class LiveScreen:
         reader, selected = self._reader, self._selected
         if self._asks and selected is not None:
             query, user = selected.query, selected.query.user or selected.query.address or "-"
-            question = f"End query {query.qid} of {user} on {selected.host}? y/n "
+            question = f"Kill query {query.qid} from {user} on {selected.host}? y/n "
             return [(SELECTED, shown(question)), ("", " " + shown(" ".join(query.text.split())))]
         if reader.error:
             return [(RED, reader.error)]
         if reader.cluster is None:
-            return [("", f"asking {reader.address}")]
+            return [("", f"connecting to {reader.address}")]
         if reader.outcome:
             return [(SELECTED, shown(reader.outcome))]
-        pause = "PAUSED, p go on" if reader.is_paused else "p pause"
-        return [("", f"q quit  s sort: {self._order.value}  up/down choose  k end query  {pause}  {reader.address}")]
+        pause = "PAUSED, p resume" if reader.is_paused else "p pause"
+        return [("", f"q quit  s sort: {self._order.value}  up/down select  k kill query  {pause}  {reader.address}")]

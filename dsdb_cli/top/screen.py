@@ -145,9 +145,9 @@ def _problems(cluster: Cluster, most: int | None) -> list[Line]:
     problems = sorted(cluster.problems, key=lambda problem: not problem.startswith(down))
     silent = [node.tcp_addr for node in cluster.nodes if node.state == "up" and node.activity is None]
     if any(cluster.activities()):
-        problems += [f"{address} has an older version, which does not tell what it does" for address in silent]
+        problems += [f"{address} runs an older version that does not report its activity" for address in silent]
     elif silent:
-        problems.append("the asked node has an older version, which does not tell what nodes do")
+        problems.append("the connected node runs an older version that does not report node activity")
     more = 0 if most is None else len(problems) - most
     lines: list[Line] = [[(YELLOW, shown(problem))] for problem in problems[:most]]
     if more > 0:

@@ -49,12 +49,12 @@ class BackupClient:
         """Send an idempotent request and decode its response, retrying while the node is busy or unreachable."""
         raw = retry(
             lambda: self._exchange(method, _target(path, parameters), body),
-            lambda error: self._report(f"trying again: {error.message.splitlines()[0]}"),
+            lambda error: self._report(f"retrying: {error.message.splitlines()[0]}"),
         )
         try:
             return decode_json(raw, kind)
         except msgspec.MsgspecError as error:
-            raise BadAnswer(f"{self.url} answered {path} with something unexpected: {error}") from error
+            raise BadAnswer(f"{self.url} returned an unexpected response to {path}: {error}") from error
 
     def send(self, method: str, path: str, parameters: Mapping[str, object]) -> None:
         """Send a request without retries, and ignore the response body."""
@@ -81,7 +81,7 @@ class BackupClient:
         if left_bytes or len(trailer) != DIGEST_BYTES:
             raise BadAnswer(f"{self.url} sent {size_bytes - left_bytes} of the {size_bytes} bytes of a file")
         if trailer != digest.digest():
-            raise BadAnswer(f"{self.url} sent a file that is not as its owner read it")
+            raise BadAnswer(f"{self.url} sent a file that does not match its owner's checksum")
 
     def _exchange(self, method: str, target: str, body: bytes) -> bytes:
         headers = {"Content-Type": "application/octet-stream"} if body else {}
@@ -103,9 +103,9 @@ def _refusal(answer: HTTPResponse, raw: bytes) -> RequestRefused:
         document: Any = msgspec.json.decode(raw)
         message, code = str(document["error"]), str(document.get("code", ""))
     except (msgspec.MsgspecError, KeyError, TypeError, AttributeError):
-        message, code = f"the node answered {answer.status} {answer.reason}", ""
+        message, code = f"the node returned {answer.status} {answer.reason}", ""
     if answer.status == 404 and not code:
-        message = "the server has no backups: is it a DSDB node of this version?"
+        message = "the server has no backup API: is it a DSDB node of this version?"
     if answer.status in (401, 403):
-        message += "; this command requires an administrator: give -username and -password"
+        message += "; this command requires an administrator: pass -username and -password"
     return RequestRefused(answer.status, message, error_code=code)

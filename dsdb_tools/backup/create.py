@@ -151,7 +151,7 @@ class Backup:
 
     def _report_removal(self, removal: Removal) -> None:
         if removal.removed:
-            self._report(f"removed older backups but the newest {self._options.keep}: {_names(removal.removed)}")
+            self._report(f"removed older backups, keeping the newest {self._options.keep}: {_names(removal.removed)}")
         if removal.in_use:
             self._report(f"kept until a later backup, because a restore is reading them: {_names(removal.in_use)}")
 
@@ -161,8 +161,8 @@ class Backup:
         if not numbers or self._directory.read(numbers[-1]).taken_ns < after_ns:
             place, moment = self._directory.files.place, datetime.fromtimestamp(after_ns // 10**9, UTC)
             raise ShellError(
-                f"{place} does not hold the backup of {moment:%Y-%m-%dT%H:%M:%SZ}: mount its disk, the same for every "
-                f"node; on a new one take the first backup yourself, dsdb backup {place}"
+                f"{place} does not contain the backup of {moment:%Y-%m-%dT%H:%M:%SZ}: mount the same backup disk "
+                f"on every node; on a new disk, take the first backup manually with dsdb backup {place}"
             )
 
     def _discard(self) -> None:
@@ -170,11 +170,11 @@ class Backup:
         try:
             if self._directory.files.is_locked():
                 self._directory.discard(self._number)
-            copied = "what was copied is removed"
+            copied = "the copied files were removed"
         except (OSError, ShellError):
-            copied = "the next one removes what was copied"
+            copied = "the next backup will remove the copied files"
         earlier = "the remaining" if self._has_made_room else "earlier"
-        self._report(f"no backup was made: {copied}, {earlier} backups are as they were")
+        self._report(f"no backup was made: {copied}, and {earlier} backups are unchanged")
 
     def _contents(self, parameters: dict[str, object]) -> Contents:
         """Fetch the cluster's metadata and its list of shards. Raises the errors of ``BackupClient``."""
@@ -185,12 +185,12 @@ class Backup:
                 raise
             raise RequestRefused(
                 error.status,
-                f"{error.message}; with -stale a backup takes the metadata as {self._client.url} knows them",
+                f"{error.message}; pass -stale to back up the local metadata of {self._client.url}",
             ) from error
         if self._options.stale:
             self._report(
-                f"metadata are taken as {self._client.url} knows them: databases, users and shards that others made a "
-                "moment ago may be missing"
+                f"using the local metadata of {self._client.url}: recently created databases, users and shards "
+                "may be missing"
             )
         return contents
 
@@ -227,8 +227,8 @@ class Backup:
             manifest = self._directory.read(number)
             if manifest.cluster_id != cluster_id:
                 raise ShellError(
-                    f"{self._directory.files.place} holds backups of cluster {manifest.cluster_id}, this is cluster "
-                    f"{cluster_id}: give another directory"
+                    f"{self._directory.files.place} holds backups of cluster {manifest.cluster_id}, but this is "
+                    f"cluster {cluster_id}: use another directory"
                 )
             for shard in manifest.shards:
                 self._earlier[shard.id] = shard
@@ -280,7 +280,7 @@ class Backup:
             except RequestRefused as error:
                 if (error.status, error.error_code) != (404, NotFound.code) or self._options.scope.shard:
                     raise
-                self._report(f"shard {entry.id} was dropped meanwhile; left out")
+                self._report(f"shard {entry.id} was dropped during the backup; skipped")
                 return None
             try:
                 record = self._copy_shard(entry, opened, name)
@@ -295,7 +295,8 @@ class Backup:
                 break
         if not opened.clean:
             self._report(
-                f"shard {entry.id}: no majority of its owners answers; data node {opened.owner} was copied as it is"
+                f"shard {entry.id}: a majority of its owners is not reachable; the replica on data node "
+                f"{opened.owner} was copied as is"
             )
         return record
 
@@ -324,7 +325,10 @@ class Backup:
         try:
             self._client.send("DELETE", resource, lease)
         except (ConnectionFailed, BadAnswer, RequestRefused) as error:
-            self._report(f"the owner keeps files for another minute: {error.message.splitlines()[0]}")
+            self._report(
+                "cannot release the lease, so the owner keeps the files for another minute: "
+                f"{error.message.splitlines()[0]}"
+            )
 
     def _copy_file(self, entry: ShardEntry, opened: OpenedShard, index: int, name: str) -> FileRecord:
         file = opened.files[index]
@@ -376,19 +380,22 @@ class Backup:
                 raise CorruptData("\n".join(damages))
             for file in read.files:
                 if file.path and (rows := pq.read_metadata(near[file.path]).num_rows) != file.rows:
-                    raise CorruptData(f"{files.shown(file.path)} has {rows} rows, its owner says {file.rows}")
+                    raise CorruptData(f"{files.shown(file.path)} has {rows} rows, but its owner reports {file.rows}")
             if is_quick or not record.whole:
                 return
             with open_shard(near, record) as replica:
                 digests = grid_digests(replica.digests())
         if record.digests is None:
             self._report(
-                f"shard {record.id} is being written to; its files are checked, but not compared with its owner"
+                f"shard {record.id} is receiving writes; its files were checked, but not compared with the "
+                "owner's digests"
             )
         elif differences := differing(record.digests, digests):
             raise CorruptData(
-                f"the copied files of shard {record.id} do not hold the points that data node {record.owner} says: "
-                f"measurement {differences[0]} differs"
+                (
+                    f"the copied files of shard {record.id} do not match the digests of data node {record.owner}: "
+                    f"measurement {differences[0]} differs"
+                )
                 + (f", and {len(differences) - 1} more" if len(differences) > 1 else "")
             )
 
@@ -402,8 +409,8 @@ class Backup:
         missing = [file for shard in shards for file in shard.files if not file.path]
         if missing:
             self._report(
-                f"{len(missing)} files with {sum(file.rows for file in missing)} rows were written before the time of "
-                f"-since and are not in {self._directory.files.place}: restore an earlier backup first"
+                f"{len(missing)} files with {sum(file.rows for file in missing)} rows were written before the "
+                f"-since time and are not in {self._directory.files.place}: restore an earlier backup first"
             )
         self._report("backup complete")
 

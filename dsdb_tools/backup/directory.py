@@ -65,7 +65,7 @@ class BackupDirectory:
         except FileNotFoundError:
             raise NotFound(f"there is no backup {self.files.shown(name)}") from None
         except CorruptData as error:
-            raise CorruptData(f"{self.files.shown(name)} is not the manifest of a backup: {error.message}") from error
+            raise CorruptData(f"{self.files.shown(name)} is not a valid backup manifest: {error.message}") from error
 
     def newest(self) -> int:
         """Return the number of the newest backup. Raises NotFound if there are no backups."""
@@ -170,11 +170,11 @@ class BackupDirectory:
         try:
             size_bytes, sha256 = checksum(path)
         except FileNotFoundError:
-            return f"{shown} is missing, though the backup's manifest names it"
+            return f"{shown} is missing, but the backup's manifest lists it"
         if (size_bytes, sha256) == (file.size_bytes, file.sha256):
             return ""
         return (
-            f"{shown} is damaged: it has {size_bytes} bytes and the SHA-256 {sha256}, by the manifest "
+            f"{shown} is corrupt: it has {size_bytes} bytes and SHA-256 {sha256}, but the manifest lists "
             f"{file.size_bytes} bytes and {file.sha256}"
         )
 

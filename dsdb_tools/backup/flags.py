@@ -44,32 +44,32 @@ RESTORE_FLAGS: Mapping[str, Kind] = {
 }
 
 _COMMON_USAGE = """\
-  -host HOST:PORT    any node of the cluster (localhost:8088)
+  -host HOST:PORT    any node of the cluster (default localhost:8088)
   -username, -password, -ssl, -unsafeSsl
-                     as of the shell; DSDB_USERNAME and DSDB_PASSWORD are read, too
+                     connection flags, as for the shell; DSDB_USERNAME and DSDB_PASSWORD are also read
 """
 BACKUP_USAGE = (
     """\
 Usage of dsdb backup:
   dsdb backup [flags] PATH
 
-Copies a running cluster, or a part of it, to the directory PATH, or to s3://BUCKET/PATH. Where backups are already, it
-makes another one, which shares the files that have not changed.
+Backs up all or part of a running cluster to the directory PATH or to s3://BUCKET/PATH. If the destination already
+contains backups, the new backup is incremental and shares their unchanged files.
 
 """
     + _COMMON_USAGE
     + """\
-  -database NAME     only this database
-  -retention NAME    only this retention policy of the database
-  -shard ID          only this shard
-  -since TIME        leave out files written before TIME (RFC 3339) that PATH does not hold
-  -full              copy every file anew, also those PATH holds
-  -rate SIZE         bytes that are copied in a second, at most, such as 100m (20m); 0: no limit
-  -keep N            then remove older backups of the same scope but the newest N; files that one of those names stay
-  -every DURATION    with -keep, count one backup in this time, such as 24h; those between stay for twice as long
-  -quick             read back only what is copied now, not what earlier backups hold
-  -after TIME        refuse PATH unless it holds a backup of TIME or later: an empty mount point holds none
-  -stale             take the metadata as HOST knows them, also where no majority of the meta nodes answers
+  -database NAME     back up only this database
+  -retention NAME    back up only this retention policy of the database
+  -shard ID          back up only this shard
+  -since TIME        skip files written before TIME (RFC 3339) that are not already in PATH
+  -full              copy every file, even if PATH already has it
+  -rate SIZE         maximum bytes per second, such as 100m (default 20m); 0: no limit
+  -keep N            afterwards, keep only the newest N backups of the same scope, and the files that they use
+  -every DURATION    with -keep, count one backup per DURATION, such as 24h; others are kept for twice DURATION
+  -quick             verify only the newly copied files, not the files shared with earlier backups
+  -after TIME        fail unless PATH contains a backup from TIME or later; this detects an unmounted disk
+  -stale             use HOST's local metadata, even if a majority of the meta nodes is not reachable
 """
 )
 RESTORE_USAGE = (
@@ -77,21 +77,21 @@ RESTORE_USAGE = (
 Usage of dsdb restore:
   dsdb restore [flags] PATH
 
-Writes the newest backup of the directory PATH, or of s3://BUCKET/PATH, or a part of it, into a running cluster.
+Restores all or part of the newest backup in the directory PATH or in s3://BUCKET/PATH into a running cluster.
 
 """
     + _COMMON_USAGE
     + """\
-  -database NAME     only this database
-  -newdb NAME        restore it under this name
-  -retention NAME    only this retention policy of the database
-  -shard ID          only this shard
-  -number NN         the backup meta.NN instead of the newest one
-  -at TIME           what was there at TIME (RFC 3339), between two backups
+  -database NAME     restore only this database
+  -newdb NAME        restore the database under this name
+  -retention NAME    restore only this retention policy of the database
+  -shard ID          restore only this shard
+  -number NN         restore the backup meta.NN instead of the newest backup
+  -at TIME           restore the data as of TIME (RFC 3339), which may be between two backups
   -consistency any|one|quorum|all
-                     how many owners must have stored the points (quorum)
-  -list              say which backups PATH holds, and restore nothing
-  -verify            read the backup and compare it with its digests, and restore nothing
+                     write consistency level (default quorum)
+  -list              list the backups in PATH; restore nothing
+  -verify            verify the backup against its digests; restore nothing
 """
 )
 DEFAULT_RATE_BYTES = 20 << 20
@@ -173,8 +173,9 @@ def parse_restore(words: Sequence[str], environ: Mapping[str, str]) -> RestoreOp
     for flag in ("metadir", "datadir"):
         if parsed.text(flag):
             raise UsageError(
-                f"-{flag}: a backup is restored into a running cluster, not into the directories of a stopped node. "
-                "Start the nodes (a fresh one will do) and leave -metadir and -datadir out; -host names a node."
+                f"-{flag}: a backup is restored into a running cluster, not into the directories of a stopped "
+                "node. Start the nodes (one new node is enough), omit -metadir and -datadir, and select a node "
+                "with -host."
             )
     scope = _scope(parsed)
     if scope.shard and not scope.database:
@@ -187,10 +188,10 @@ def parse_restore(words: Sequence[str], environ: Mapping[str, str]) -> RestoreOp
         raise ShellError("-database is required to restore under a new name")
     number = parsed.text("number")
     if number and not (number.isascii() and number.isdecimal()):
-        raise UsageError(f'invalid value "{number}" for flag -number: it takes the number of meta.NN')
+        raise UsageError(f'invalid value "{number}" for flag -number: expected the number NN of a manifest meta.NN')
     at = parsed.text("at")
     if at and number:
-        raise UsageError("-at and -number both choose a backup: leave one out")
+        raise UsageError("-at and -number both select a backup: use only one of them")
     consistency = parsed.text("consistency", "quorum") or "quorum"
     if consistency not in _CONSISTENCIES:
         raise UsageError(f'invalid value "{consistency}" for flag -consistency: use {", ".join(_CONSISTENCIES)}')
@@ -219,7 +220,9 @@ def parse_time(flag: str, text: str) -> int:
         zone = (found[4] or "Z").upper()
         moment = datetime.fromisoformat(f"{found[1]}T{found[2]}{'+00:00' if zone == 'Z' else zone}")
     except ValueError as error:
-        raise UsageError(f'invalid value "{text}" for flag -{flag}: write a time as 2016-02-01T00:00:00Z') from error
+        raise UsageError(
+            f'invalid value "{text}" for flag -{flag}: expected a timestamp such as 2016-02-01T00:00:00Z'
+        ) from error
     whole_s = (moment - datetime(1970, 1, 1, tzinfo=UTC)) // (datetime.resolution * 1_000_000)
     since_ns = whole_s * 10**9 + int((found[3] or "").ljust(9, "0"))
     if not MIN_TIME_NS <= since_ns <= MAX_TIME_NS:
@@ -236,23 +239,29 @@ def _rate(parsed: Parsed) -> int:
     except ValueError as error:
         raise UsageError(f'invalid value "{text}" for flag -rate: {error}') from error
     if 0 < rate_bytes < _LEAST_RATE_BYTES:
-        raise UsageError(f'invalid value "{text}" for flag -rate: the least is 64k, because an owner keeps its files')
+        raise UsageError(
+            f'invalid value "{text}" for flag -rate: the minimum is 64k, or the lease on the files could expire'
+        )
     return rate_bytes
 
 
 def _keep(parsed: Parsed) -> int:
     keep = parsed.integer("keep")
     if keep < 0 or (keep == 0 and "keep" in parsed.values):
-        raise UsageError(f'invalid value "{keep}" for flag -keep: the new backup itself is the first that is kept')
+        raise UsageError(
+            f'invalid value "{keep}" for flag -keep: must be at least 1, because the new backup is counted'
+        )
     if keep and parsed.text("since"):
-        raise UsageError("-keep: a backup with -since leaves files out, so it replaces no older one; leave one out")
+        raise UsageError(
+            "-keep cannot be combined with -since, because a backup that skips files cannot replace older backups"
+        )
     return keep
 
 
 def _every(parsed: Parsed) -> int:
     text = parsed.text("every")
     if text and not parsed.integer("keep"):
-        raise UsageError("-every says what -keep counts: give both")
+        raise UsageError("-every requires -keep")
     try:
         return int(parse_duration(text) * 1e9) if text else 0
     except ValueError as error:
@@ -278,5 +287,5 @@ def _destination(parsed: Parsed, missing: str) -> str:
 def _scope(parsed: Parsed) -> Scope:
     shard = parsed.integer("shard")
     if shard < 0 or (shard == 0 and "shard" in parsed.values):
-        raise UsageError(f'invalid value "{shard}" for flag -shard: ids of shards begin with 1')
+        raise UsageError(f'invalid value "{shard}" for flag -shard: shard IDs start at 1')
     return Scope(parsed.text("database"), parsed.text("retention"), shard)

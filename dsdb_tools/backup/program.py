@@ -32,7 +32,7 @@ def run(words: Sequence[str], environ: Mapping[str, str]) -> int:
     """
     program, words = words[0], words[1:]
     command = _run_backup if program == "backup" else _run_restore
-    return run_program(program, lambda: command(words, environ), "a file of the backup")
+    return run_program(program, lambda: command(words, environ), "a backup file")
 
 
 def _run_backup(words: Sequence[str], environ: Mapping[str, str]) -> int:

@@ -76,7 +76,9 @@ class Restore:
         parts = parts_at(moment, options.scope, options.at_ns)
         shards = [part.record for part in parts]
         if not any(file.rows for shard in shards for file in shard.files if file.path):
-            raise ShellError(f"{self._directory.shown(moment.number)} holds no points there; nothing was restored")
+            raise ShellError(
+                f"{self._directory.shown(moment.number)} holds no points in the selected scope; nothing was restored"
+            )
         self._check_files(shards)
         self._prepare(moment, shards)
         self._report(f"Restoring from backup {self._pattern()}")
@@ -86,9 +88,7 @@ class Restore:
                 target = self._target(part.record)
                 sent[target].append(self._send_shard(part, target))
         except BaseException:
-            self._report(
-                f"{self._rows} rows were restored so far; they stay, and running the same restore again adds the rest"
-            )
+            self._report(f"{self._rows} rows were restored so far and are kept; rerun the same restore to add the rest")
             raise
         for reason, count in self._dropped.items():
             self._report(f"{count} rows were not stored: {reason}")
@@ -104,8 +104,8 @@ class Restore:
             raise ShellError(f"{missing} of {self._rows} rows are not in the cluster; run the same restore again")
         if deleted:
             raise ShellError(
-                f"{deleted} of {self._rows} rows stay deleted, because this cluster deleted them after they were "
-                "written. Restore under a new name with -newdb to have them back."
+                f"{deleted} of {self._rows} rows remain deleted, because this cluster deleted them after they "
+                "were written. To recover them, restore under a new name with -newdb."
             )
         self._report("restore complete")
 
@@ -122,8 +122,8 @@ class Restore:
         missing = sum(1 for shard in shards for file in shard.files if not file.path)
         if missing:
             self._report(
-                f"{missing} files of earlier times are not in this backup, which was made with -since: restore an "
-                "earlier backup, too"
+                f"{missing} older files are not in this backup, because it was taken with -since: also restore an "
+                "earlier backup"
             )
 
     def _prepare(self, moment: Moment, shards: list[ShardRecord]) -> None:
@@ -146,7 +146,7 @@ class Restore:
         for sentence in prepared.kept:
             self._report(sentence)
         if self._options.new_database and any(database.continuous_queries for database in databases):
-            self._report("continuous queries name databases, so they are not restored under a new name")
+            self._report("continuous queries refer to databases by name, so they are not restored under a new name")
 
     def _pattern(self) -> str:
         scope = self._options.scope
@@ -192,11 +192,11 @@ class Restore:
             digests = self._client.call("GET", "/cluster/restore/digests", _PolicyDigests, parameters).digests
             differences = differing(expected, digests)
             if not differences:
-                self._report(f"verified {target[0]}.{target[1]}: its points have the digests of the backup")
+                self._report(f"verified {target[0]}.{target[1]}: its digests match the backup")
                 return Compared()
             compared = self._compare(target, set(differences) & expected.keys(), parts)
             if not compared.missing and not compared.deleted:
-                self._report(f"verified {target[0]}.{target[1]}: every row is there, among others")
+                self._report(f"verified {target[0]}.{target[1]}: all restored rows are present, along with other rows")
             if compared.missing <= sum(self._dropped.values()) or time.monotonic() > deadline_s:
                 return compared
             time.sleep(_POLL_S)

@@ -76,4 +76,4 @@ def open_shard(near: Mapping[str, Path], record: ShardRecord) -> Iterator[Replic
             raise CorruptData(f"a file of shard {record.id} cannot be read: {problems[0]}")
         yield Replica(shard, record.start_ns, record.end_ns)
         if problems:
-            raise CorruptData(f"a file of shard {record.id} is damaged: {problems[0]}")
+            raise CorruptData(f"a file of shard {record.id} is corrupt: {problems[0]}")

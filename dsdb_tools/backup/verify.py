@@ -50,7 +50,8 @@ def _require_backups(directory: BackupDirectory, moment: Moment) -> None:
     if removed := set(moment.numbers) - set(directory.numbers()):
         raise NotFound(
             f"{directory.shown(min(removed))} was removed while it was being read, probably by the retention of a "
-            "concurrent backup; pause backups to this destination, and choose a remaining backup with -list and -number"
+            "concurrent backup; pause backups to this destination, and choose a remaining backup with -list and "
+            "-number"
         )
 
 
@@ -66,7 +67,11 @@ def choose_backup(directory: BackupDirectory, options: RestoreOptions, report: C
     report(f"Using metastore snapshot: {directory.shown(number)}")
     if options.number is None and manifest.scope != Scope():
         older = next((number for number in reversed(directory.numbers()) if _holds_everything(directory, number)), None)
-        hint = "" if older is None else f"; the newest of everything is {manifest_name(older)}, -number {older}"
+        hint = (
+            ""
+            if older is None
+            else f"; the newest backup of the whole cluster is {manifest_name(older)} (-number {older})"
+        )
         report(f"{manifest_name(number)} is a backup of {scope_text(manifest.scope)} only{hint}")
     return Moment(number, manifest, None)
 
@@ -76,12 +81,12 @@ def _choose_moment(directory: BackupDirectory, scope: Scope, at_ns: int, report:
     found = find_moment(directory.numbers(), directory.read, scope, at_ns)
     if found is None:
         raise NotFound(
-            f"{directory.files.place} holds no whole backup of {scope_text(scope)} from before {_time_text(at_ns)}; "
-            "-list shows the times of all"
+            f"{directory.files.place} holds no complete backup of {scope_text(scope)} from before "
+            f"{_time_text(at_ns)}; -list shows when each backup was taken"
         )
     report(f"Using metastore snapshot: {directory.shown(found.number)}")
     if found.later is None:
-        report(f"there is no later backup: what came after {_time_text(found.earlier.taken_ns)} is not restored")
+        report(f"there is no later backup: data written after {_time_text(found.earlier.taken_ns)} is not restored")
     return found
 
 
@@ -91,7 +96,9 @@ def open_directory(options: RestoreOptions) -> BackupDirectory:
     if not is_bucket(options.destination) and is_node_directory(path):
         raise ShellError(f"{path} is a directory of a node, not a backup. To copy its points: {import_command(path)}")
     if not is_bucket(options.destination) and path.is_dir() and find_files(path) is not None:
-        raise ShellError(f"{path} has files of InfluxDB 1.x: 'dsdb import {path}' copies their points into the cluster")
+        raise ShellError(
+            f"{path} contains InfluxDB 1.x files: 'dsdb import {path}' copies their points into the cluster"
+        )
     return BackupDirectory(open_destination(options.destination))
 
 
@@ -133,8 +140,8 @@ def _verify_shards(directory: BackupDirectory, shards: list[ShardRecord], report
     files = [file for shard in shards for file in shard.files if file.path]
     left_out = sum(1 for shard in shards for file in shard.files if not file.path)
     report(
-        f"verified {len(shards)} shards: {len(files)} files, {sum(file.rows for file in files)} rows are as they were "
-        "written" + (f"; {left_out} files are not in this backup, because of -since" if left_out else "")
+        f"verified {len(shards)} shards: {len(files)} files, {sum(file.rows for file in files)} rows are intact"
+        + (f"; {left_out} files are not in this backup, because of -since" if left_out else "")
     )
 
 
@@ -143,7 +150,7 @@ def checked_digests(replica: Replica, shard: ShardRecord) -> Digests:
     digests = grid_digests(replica.digests())
     if shard.whole and shard.digests is not None and (differences := differing(shard.digests, digests)):
         raise CorruptData(
-            f"the files of shard {shard.id} do not hold what they held when they were copied: measurement "
+            f"the files of shard {shard.id} do not match the digests recorded in the backup: measurement "
             f"{differences[0]} differs"
         )
     return digests
@@ -156,8 +163,8 @@ def summary(manifest: Manifest) -> str:
     return (
         f"{_time_text(manifest.taken_ns)}  {scope_text(manifest.scope)}: {len(manifest.shards)} shards, "
         f"{len(files)} files, {sum(file.rows for file in files)} rows, {sum(file.size_bytes for file in files)} bytes"
-        + (f"; without {left_out} files of before -since" if left_out else "")
-        + ("; metadata of one node" if manifest.stale else "")
+        + (f"; {left_out} files skipped by -since" if left_out else "")
+        + ("; metadata may be stale" if manifest.stale else "")
     )
 
 

@@ -32,30 +32,31 @@ REPORT_USAGE = f"""\
 Usage of dsdb report:
   dsdb report [flags] FILE
 
-Packs what a question to others needs into the new archive FILE, as tar where its name ends in .tar.gz or .tgz, else as
-zip: the state of the cluster, configuration, log, metrics, versions, sizes. Passwords, tokens, keys and points are left
-out. It prints what is in it, and what is missing. Where no node answers, it takes what is on this machine.
+Collects diagnostics for a bug report into the new archive FILE: cluster status, configuration, log, metrics, versions
+and sizes. FILE is a tar archive if its name ends in .tar.gz or .tgz, and a zip archive otherwise. Passwords, tokens,
+keys and points are omitted. The command lists what was collected and what is missing. If the node is unreachable, it
+collects what is available on this host.
 
-  -host HOST:PORT    the node that is asked (localhost:8088)
+  -host HOST:PORT    the node to query (default localhost:8088)
   -username, -password, -ssl, -unsafeSsl
-                     as of the shell; an administrator, where the cluster asks for users
-  -anonymous         replace names of databases, measurements, users and hosts, and addresses
-  -config FILE       configuration of the node on this machine (that of the service, else of the node at port 8088)
-  -log FILE          its log ({LOG_FILE}, else the journal)
+                     connection flags, as for the shell; use an administrator if authentication is enabled
+  -anonymous         replace addresses and the names of databases, measurements, users and hosts
+  -config FILE       the local node's configuration (default: from the service, or from the node on port 8088)
+  -log FILE          the local node's log (default: {LOG_FILE}, or the journal)
 """
 DOCTOR_USAGE = """\
 Usage of dsdb doctor:
   dsdb doctor [flags]
 
-Measures what the node on this machine has against what it needs, whether it runs or not, and says what to change.
-It changes nothing. Run it as root or as the account of the node, who may read its directories.
+Checks this host and its node for problems, whether or not the node is running, and suggests fixes.
+It changes nothing. Run it as root or as the node's account, so that it can read the node's directories.
 
-  -config FILE       configuration of the node (that of the service, else of the node at port 8088)
+  -config FILE       the node's configuration (default: from the service, or from the node on port 8088)
   -join ADDRESSES, -hostname NAME
-                     as of the daemon
-  -format text|json  (text)
+                     as for the daemon
+  -format text|json  output format (default text)
 
-Exit status: 0 all is well, 1 something needs attention, 2 the configuration or the command line has mistakes.
+Exit status: 0 no problems, 1 something needs attention, 2 invalid configuration or command line.
 """
 
 

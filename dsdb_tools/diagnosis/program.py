@@ -45,7 +45,7 @@ def _report(words: Sequence[str], environ: Mapping[str, str]) -> int:
         sys.stdout.write(REPORT_USAGE)
         return 0
     contents = write_report(options, environ)
-    sys.stdout.write(shown_lines(f"{contents}\nwritten to {options.path}; look through it before you pass it on\n"))
+    sys.stdout.write(shown_lines(f"{contents}\nwritten to {options.path}; review it before you share it\n"))
     return 0
 
 

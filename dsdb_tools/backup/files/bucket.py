@@ -85,7 +85,7 @@ class BucketFiles(BackupFiles):
         """Open a new object for writing. Raises ShellError if another backup has taken over the lock."""
         if not self.is_locked():
             raise ShellError(
-                f"another backup has begun to write to {self.place}, because this one stood still for more than "
+                f"another backup has started writing to {self.place}, because this backup stalled for more than "
                 f"{leases.EXPIRY_S / 60:.0f} minutes: run it again"
             )
         with self._explained():
@@ -169,7 +169,7 @@ class BucketFiles(BackupFiles):
         lock = _LOCK + secrets.token_hex(8)
         with self._lease(lock):
             if self._current_leases(lock, lambda name: name.startswith(_LOCK)):
-                raise ShellError(f"another backup is being written to {self.place}; wait for it to end")
+                raise ShellError(f"another backup is being written to {self.place}; wait for it to finish")
             self._lock = lock
             try:
                 yield

@@ -95,7 +95,7 @@ class LocalFiles(BackupFiles):
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             os.close(fd)
-            raise ShellError(f"another backup is being written to {self.place}; wait for it to end") from None
+            raise ShellError(f"another backup is being written to {self.place}; wait for it to finish") from None
         try:
             yield
         finally:

@@ -57,12 +57,14 @@ def name_findings(config: Config, peers: Iterable[str]) -> Iterator[Finding]:
     problems = [*notes, *misleading_names(config)]
     host = split_address(addresses.tcp)[0]
     if not problems and is_loopback(host):
-        problems.append(f"{host} means each machine itself: set [meta] bind-address to an address that others reach")
+        problems.append(
+            f"{host} is a loopback address: set [meta] bind-address to an address that other hosts can reach"
+        )
     has_others = any(not is_loopback(split_address(peer)[0]) for peer in peers)
     yield judged(
         "name of this node",
         addresses.tcp,
-        "one that other machines can use" if has_others else "any, without nodes on other machines",
+        "reachable from other hosts" if has_others else "any (no nodes on other hosts)",
         "; ".join(problems),
         urgency=Urgency.WARN if problems and has_others else None,
     )
@@ -81,23 +83,23 @@ def port_findings(
     ``node`` is the node's process, if it is visible. ``answers`` is True if a node responds at the API address.
     """
     for one in wanted:
-        subject, needed = f"port {split_address(one.address)[1]}", "free, or this node's"
+        subject, needed = f"port {split_address(one.address)[1]}", "free, or used by this node"
         hosts = _hosts(one.address)
         if not hosts:
-            advice = f"correct {one.setting} = {one.address}, or add the name to /etc/hosts or the name service"
+            advice = f"correct {one.setting} = {one.address}, or add the name to /etc/hosts or DNS"
             yield Finding(Urgency.FAIL, subject, "the name does not resolve", needed, advice)
             continue
         if hosts.isdisjoint(WILDCARDS) and not is_local(split_address(one.address)[0]):
-            advice = f"write an address of this machine into {one.setting}, now {one.address}; `ip address` lists them"
-            yield Finding(Urgency.FAIL, subject, "not an address of this machine", needed, advice)
+            advice = f"set {one.setting} (currently {one.address}) to an address of this host; `ip address` lists them"
+            yield Finding(Urgency.FAIL, subject, "not an address of this host", needed, advice)
             continue
         taken = [found for found in sockets if _is_same(one, hosts, found)]
         inodes = {found.inode for found in taken}
         holder = next((process for process in processes if process.sockets & inodes), None)
-        change = f"stop that program, or change {one.setting} = {one.address}"
+        change = f"stop that process, or change {one.setting} = {one.address}"
         urgency = Urgency.WARN if one.setting in FURTHER_SETTINGS else Urgency.FAIL
         if not taken:
-            measured = "free" if node is None else "free, though the node runs"
+            measured = "free" if node is None else "free, although the node is running"
             advice = f"{one.setting} = {one.address} has no effect yet: restart the node"
             yield judged(subject, measured, needed, advice, urgency=Urgency.WARN if node is not None else None)
         elif holder is not None:
@@ -105,10 +107,10 @@ def port_findings(
             measured = f"{'this node' if is_ours else holder.name}, process {holder.pid}"
             yield judged(subject, measured, needed, change, urgency=None if is_ours else urgency)
         elif answers:
-            yield Finding(Urgency.PASS, subject, "taken, and a node answers", needed)
+            yield Finding(Urgency.PASS, subject, "in use, and a node responds", needed)
         else:
-            measured = f"a program of {account_of(taken[0].uid).name}"
-            yield Finding(urgency, subject, measured, needed, f"{change}; root sees which it is")
+            measured = f"used by a process of {account_of(taken[0].uid).name}"
+            yield Finding(urgency, subject, measured, needed, f"{change}; run as root to see which process it is")
 
 
 def _hosts(address: str) -> set[str]:

@@ -51,9 +51,9 @@ def directory_findings(directories: Mapping[str, Path], reserve_bytes: int, acco
             yield Finding(
                 Urgency.FAIL,
                 f"directory {name}",
-                f"{directory}: no answer for {_SILENT_S:g} s",
-                "a disk that answers",
-                "look at the disk (dmesg) or the server of the file system",
+                f"{directory}: no response for {_SILENT_S:g} s",
+                "a responsive disk",
+                "check the disk (dmesg) or the file server",
             )
             return
     yield from _disks(directories, reserve_bytes)
@@ -78,15 +78,15 @@ def _usable(name: str, directory: Path, account: Account) -> Finding:
             return Finding(
                 Urgency.FAIL,
                 subject,
-                f"{account.name} may not enter {closed}",
+                f"{account.name} cannot access {closed}",
                 needed,
-                f"let it enter {closed}, or choose another directory",
+                f"grant that account execute permission on {closed}, or choose another directory",
             )
         if place != directory:
             made = _may(place, account, 2)
             advice = f"install -d -o {account.name} {shlex.quote(str(directory))}"
             return judged(
-                subject, f"{directory} is not there yet", needed, advice, urgency=None if made else Urgency.FAIL
+                subject, f"{directory} does not exist yet", needed, advice, urgency=None if made else Urgency.FAIL
             )
         other = None if _may(directory, account, 7) else directory
         other = other or next((one for one in _files(directory) if not _may(one, account, 6)), None)
@@ -99,7 +99,7 @@ def _usable(name: str, directory: Path, account: Account) -> Finding:
     except PermissionError as error:
         who = " or as ".join(dict.fromkeys(("root", account.name)))
         advice = f"run dsdb doctor as {who} to see more"
-        return Finding(Urgency.WARN, subject, f"{error.filename} is closed to you", needed, advice)
+        return Finding(Urgency.WARN, subject, f"no permission to read {error.filename}", needed, advice)
     return Finding(Urgency.PASS, subject, str(directory), needed)
 
 
@@ -140,9 +140,9 @@ def _sync_time(name: str, directory: Path) -> Finding:
     is_waited_for = name not in _IN_BACKGROUND
     return judged(
         f"sync in {name}",
-        f"{usual_s * 1000:.1f} ms, the slowest {max(took_s) * 1000:.1f} ms",
-        _SYNC_NEEDED if is_waited_for else "any: no write waits for it",
-        "writes wait for it: use a faster disk for this directory, and send more points at a time",
+        f"{usual_s * 1000:.1f} ms, maximum {max(took_s) * 1000:.1f} ms",
+        _SYNC_NEEDED if is_waited_for else "any (writes do not wait for it)",
+        "writes wait for each sync: use a faster disk for this directory, and send larger batches",
         urgency=Urgency.WARN if usual_s > _SLOW_S and is_waited_for else None,
     )
 
@@ -159,14 +159,17 @@ def _disks(directories: Mapping[str, Path], reserve_bytes: int) -> Iterator[Find
         reserve = reserve_of(space.total, reserve_bytes)
         urgency, advice = None, ""
         if system.kind in _IN_MEMORY:
-            urgency, advice = Urgency.WARN, "points there are gone after a restart of the machine: use a disk"
+            urgency, advice = Urgency.WARN, "data on this file system is lost when the host restarts: use a disk"
         elif system.kind in _REMOTE:
-            urgency, advice = Urgency.WARN, "use a disk of this machine: the network is in the way of every write"
+            urgency, advice = Urgency.WARN, "use a local disk: a network file system slows down every write"
         elif system.kind == "overlay":
-            urgency, advice = Urgency.WARN, "points there are gone with the container: mount a volume"
+            urgency, advice = (
+                Urgency.WARN,
+                "data on this file system is lost when the container is removed: mount a volume",
+            )
         if space.free < warn_below(space.total, reserve):
             urgency = Urgency.FAIL if space.free < reserve else Urgency.WARN
-            advice = f"make space or enlarge the disk: below {size_text(reserve)} points are refused"
+            advice = f"free up space or enlarge the disk: writes are rejected below {size_text(reserve)}"
         yield judged(
             f"disk of {', '.join(names)}",
             f"{size_text(space.free)} of {size_text(space.total)} free, {system.kind} on {system.source}",

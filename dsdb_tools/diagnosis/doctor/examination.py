@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from dsdb_tools.diagnosis.processes import Account, ListeningSocket, Process
     from dsdbd.config import Config
 
-_NEEDED = "no mistakes"
+_NEEDED = "no errors"
 _TIMEOUT_S = 3.0
 
 
@@ -48,7 +48,7 @@ def examine(options: DoctorOptions, environ: Mapping[str, str]) -> tuple[list[Fi
         config = machine_config(options.config, options.flags, environ)
     except ConfigError as error:
         mistakes = [
-            Finding(Urgency.FAIL, "configuration", "a mistake", _NEEDED, line) for line in error.message.splitlines()
+            Finding(Urgency.FAIL, "configuration", "an error", _NEEDED, line) for line in error.message.splitlines()
         ]
         return [*mistakes, *machine_findings(None, None)], False
     return list(_findings(config)), True
@@ -65,9 +65,9 @@ def _findings(config: Config) -> Iterator[Finding]:
     if node is not None and config.http.enabled:
         yield judged(
             "this node",
-            f"process {node.pid} {'answers' if answers else 'does not answer'}",
-            f"an answer within {_TIMEOUT_S:g} s",
-            f"see whether it is stopped or waits for a disk (ps -p {node.pid} -o stat,wchan), and what its log says",
+            f"process {node.pid} {'responds' if answers else 'does not respond'}",
+            f"a response within {_TIMEOUT_S:g} s",
+            f"check whether it is stopped or waiting for a disk (ps -p {node.pid} -o stat,wchan), and check its log",
             urgency=None if answers else Urgency.FAIL,
         )
     for subject, findings in (
@@ -82,7 +82,7 @@ def _findings(config: Config) -> Iterator[Finding]:
         try:
             yield from findings
         except OSError as error:
-            measured = f"not all measured: {error.filename or ''} {error.strerror}"
+            measured = f"check incomplete: {error.filename or ''} {error.strerror}"
             yield Finding(Urgency.WARN, subject, measured, "all", "run dsdb doctor as root to see more")
 
 
@@ -110,14 +110,14 @@ def _settings(config: Config, peers: list[str]) -> Iterator[Finding]:
         advice = f"{event}: {', '.join(filter(None, values.values()))}"
         yield Finding(Urgency.WARN, subject, "a warning", _NEEDED, advice)
     for warning in readable_secret_warnings(config):
-        yield Finding(Urgency.WARN, subject, "a secret that everybody can read", _NEEDED, warning)
+        yield Finding(Urgency.WARN, subject, "a world-readable secret", _NEEDED, warning)
     yield from _secret(config, peers)
 
 
 def _secret(config: Config, peers: list[str]) -> Iterator[Finding]:
     """Yield any problem with the cluster secret. Nothing is reported if this user cannot read the file."""
     path = config.meta.cluster_secret_file or config.meta.dir / FILE_NAME
-    subject, needed = "cluster secret", "that of the other nodes"
+    subject, needed = "cluster secret", "the secret that the other nodes use"
     try:
         path.stat()
         if os.access(path, os.R_OK):

@@ -30,8 +30,8 @@ def machine_findings(config: Config | None, pid: int | None) -> Iterator[Finding
     yield judged(
         "processors",
         f"{count:g}",
-        "at least 1, better 2",
-        "give the container or the machine a whole processor: answers wait while the node merges files",
+        "at least 1, preferably 2",
+        "give the container or host at least one full CPU: otherwise requests wait while the node compacts files",
         urgency=Urgency.WARN if count < 1 else None,
     )
     if config is not None:
@@ -41,7 +41,7 @@ def machine_findings(config: Config | None, pid: int | None) -> Iterator[Finding
         "open files",
         f"{files:.0f} allowed" + ("" if pid is None else f" for the node, process {pid}"),
         f"at least {_LEAST_FILES}",
-        "raise the limit: LimitNOFILE= of the service, `ulimit -n` in a shell, --ulimit nofile= of a container",
+        "raise the limit: LimitNOFILE= for the service, `ulimit -n` in a shell, or --ulimit nofile= for a container",
         urgency=Urgency.WARN if files < _LEAST_FILES else None,
     )
     for purpose, is_there in compiled_modules().items():
@@ -49,15 +49,16 @@ def machine_findings(config: Config | None, pid: int | None) -> Iterator[Finding
             f"compiled {purpose}",
             "there" if is_there else "missing",
             "there",
-            "install a C++ compiler and Python's headers, then DSDB again: it works without, many times slower",
+            "install a C++ compiler and the Python headers, then reinstall DSDB: without this module it is many "
+            "times slower",
             urgency=None if is_there else Urgency.WARN,
         )
     is_kept = clock_is_kept()
     yield judged(
         "clock",
-        {True: "kept by a time service", False: "no time service keeps it", None: "the system does not tell"}[is_kept],
-        "kept by a time service",
-        "run chrony or systemd-timesyncd on the machine (the host of a container): points without a time get this one",
+        {True: "synchronized by a time service", False: "not synchronized", None: "status unknown"}[is_kept],
+        "synchronized by a time service",
+        "run chrony or systemd-timesyncd on the host, not in the container: points without a timestamp use this clock",
         urgency=Urgency.WARN if is_kept is False else None,
     )
 

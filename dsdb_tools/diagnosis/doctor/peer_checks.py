@@ -49,7 +49,7 @@ def peer_findings(peers: Iterable[str]) -> Iterator[Finding]:
 def _ask(peer: str) -> Iterator[Finding]:
     host, port = split_address(peer)
     client, took_s, apart_s = Client(Endpoint(host, port)), [], 0.0
-    subject, needed = f"node {peer}", f"an answer within {_FAR_S * 1000:g} ms"
+    subject, needed = f"node {peer}", f"a response within {_FAR_S * 1000:g} ms"
     try:
         for _ in range(_REQUESTS):
             sent_s, started_s = time.time(), time.perf_counter()
@@ -60,7 +60,7 @@ def _ask(peer: str) -> Iterator[Finding]:
             apart_s = clocks_apart_s(answer.headers.get("Date", ""), sent_s, time.time())
     except ConnectionFailed as error:
         reason = error.message.splitlines()[0].rpartition(": ")[2]
-        advice = "start that node, or mend the network, the name or the firewall between"
+        advice = "start that node, or fix the network, name resolution or firewall between the hosts"
         yield Finding(Urgency.FAIL, subject, reason, needed, advice)
         return
     finally:
@@ -70,14 +70,14 @@ def _ask(peer: str) -> Iterator[Finding]:
         subject,
         f"{min(took_s) * 1000:.1f} ms",
         needed,
-        "use a shorter way or a node that is nearer: a write waits for the answers of other owners",
+        "reduce the network latency or use a closer node: writes wait for acknowledgements from other owners",
         urgency=Urgency.WARN if min(took_s) > _FAR_S else None,
     )
     yield judged(
         f"clock of {peer}",
-        f"at least {apart_s:.0f} s apart" if apart_s > _CLOCKS_APART_S else "as this one, to a second",
+        f"at least {apart_s:.0f} s apart" if apart_s > _CLOCKS_APART_S else "within 1 s of this host",
         f"at most {_CLOCKS_APART_S:g} s apart",
-        "set the clock that is wrong, and run a time service on both machines",
+        "correct the wrong clock, and run a time service on both hosts",
         urgency=Urgency.WARN if apart_s > _CLOCKS_APART_S else None,
     )
 

@@ -49,25 +49,25 @@ _PAGES = {
 }
 _ABOUT = {
     "status.json": "the cluster: nodes, leader, problems",
-    "nodes.json": "what each node stores, and what moves",
-    "health.json": "failed checks of the node",
+    "nodes.json": "shards and pending transfers of each node",
+    "health.json": "the node's failed health checks",
     "metrics.txt": "/metrics",
     "stats.json": "SHOW STATS, and the sizes of databases and shards",
     "diagnostics.json": "SHOW DIAGNOSTICS",
     "queries.json": "running queries",
     "shards.json": "SHOW SHARDS",
-    "configuration.toml": "the configuration in force",
+    "configuration.toml": "the effective configuration",
     "changed-settings.txt": "settings that differ from the defaults",
     "configuration-mistakes.txt": "why the configuration cannot be used",
     "disks.json": "directories with their disks, owners and sizes",
-    "machine.json": "system, processors, memory, limits",
+    "machine.json": "operating system, CPUs, memory, limits",
     "versions.json": "DSDB, Python, libraries",
-    LOG: "the last lines of the log, without requests",
-    "log-file.jsonl": "the log on this machine, also from before the last start",
+    LOG: "the end of the daemon log, without the access log",
+    "log-file.jsonl": "the local log file, including earlier runs",
 }
 _LEFT_OUT = """\
-Left out everywhere: passwords, tokens, keys, points, literals in statements, and the log of requests.
-Names and addresses are in it"""
+Omitted from all files: passwords, tokens, keys, points, literals in statements, and the access log.
+Names and addresses are"""
 
 
 class Report(msgspec.Struct):
@@ -97,7 +97,7 @@ class Report(msgspec.Struct):
         lines += table_lines(rows)
         if self.missing:
             lines += ["", "missing", *(f"  {line}" for line in table_lines(sorted(self.missing.items())))]
-        how = "under other names" if anonymous else "as they are; -anonymous replaces them"
+        how = "replaced with pseudonyms" if anonymous else "included unchanged; -anonymous replaces them"
         return "\n".join([*lines, "", f"{_LEFT_OUT} {how}.", ""])
 
 
@@ -106,7 +106,7 @@ def write_report(options: ReportOptions, environ: Mapping[str, str]) -> str:
     try:
         descriptor = os.open(options.path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     except FileExistsError:
-        raise ShellError(f"{options.path}: there is a file with this name already; give another one") from None
+        raise ShellError(f"{options.path}: the file already exists; choose another name") from None
     try:
         with os.fdopen(descriptor, "wb") as file:
             report, contents = _gather(options, environ)
@@ -128,7 +128,7 @@ def _gather(options: ReportOptions, environ: Mapping[str, str]) -> tuple[Report,
     except (ConnectionFailed, BadAnswer) as error:
         if not on_this_machine or isinstance(error, NeedsTls):
             raise
-        source = "this machine, whose node does not answer"
+        source = "this host, whose node is unreachable"
         report.missing["state of the cluster, metrics"] = error.message.splitlines()[0]
     else:
         source = f"node {client.endpoint.url}"
@@ -169,7 +169,7 @@ def _page(client: Client, path: str) -> str:
     text = b"".join(client.pieces(answer)).decode(errors="replace")
     # An unhealthy node responds to /health with 503, and that body belongs in the report.
     if answer.status >= 400 and path != _PAGES["health.json"]:
-        hint = "; give -username and -password of an administrator" if answer.status in (401, 403) else ""
+        hint = "; pass an administrator's -username and -password" if answer.status in (401, 403) else ""
         raise ShellError(f"{client.endpoint.url} rejected {path.partition('?')[0]} with status {answer.status}{hint}")
     return text
 

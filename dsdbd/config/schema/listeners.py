@@ -127,7 +127,8 @@ class HttpConfig(msgspec.Struct, frozen=True, kw_only=True):
         integer(
             "max-connection-limit",
             0,
-            "Connections of clients to an address of the API; a further one is closed. 0: no limit but that of DSDB.",
+            "Maximum client connections per API address; additional connections are closed. 0: only the built-in "
+            "limit applies.",
             least=0,
             most=1_000_000,
             unit="connections",
