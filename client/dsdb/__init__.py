@@ -1,4 +1,4 @@
-"""DSDB from Python: SQL and InfluxQL into data frames, and data frames into measurements.
+"""The Python client for DSDB: run SQL and InfluxQL queries into data frames, and write data frames to measurements.
 
 ::
 
@@ -47,12 +47,14 @@ def connect(
     timeout_s: float | None = None,
     tls: ssl.SSLContext | None = None,
 ) -> Client:
-    """A client of the cluster to which these nodes belong.
+    """Return a client for the cluster that the given nodes belong to.
 
-    An address is ``host``, ``host:port`` or ``https://user:password@host:port/database``; without one it is that of the
-    variable ``DSDB_URL``, or localhost. When a node does not answer the next one is asked. User and password may also
-    stand in ``DSDB_USERNAME`` and ``DSDB_PASSWORD``. ``timeout_s``: how long a node may be silent, for example while it
-    works on a query. ``tls``: which certificates to trust. Nothing is sent before the first statement.
+    An address is ``host``, ``host:port`` or ``https://user:password@host:port/database``. The default is the variable
+    ``DSDB_URL``, or localhost. If a node is unreachable, the next node is tried. The credentials can also be set in
+    ``DSDB_USERNAME`` and ``DSDB_PASSWORD``.
+
+    ``timeout_s`` is how long to wait for data from a node, for example while it runs a query. ``tls`` is the SSL
+    context that determines which certificates are trusted. No connection is opened until the first request.
     """
     nodes = [read_address(text) for text in addresses or os.environ.get("DSDB_URL", "").split() or ["localhost"]]
     first = nodes[0]

@@ -1,4 +1,4 @@
-"""Reads the addresses of nodes as people give them."""
+"""Parses the node addresses that users pass to ``connect``."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ DEFAULT_PORT = 8088
 
 
 class Address(NamedTuple):
-    """A node, and what else a URL says: user, password and database, each empty where it is missing."""
+    """A node's address, with the user, password and database from its URL. Parts that are omitted are empty."""
 
     host: str
     port: int = DEFAULT_PORT
@@ -21,13 +21,13 @@ class Address(NamedTuple):
 
     @property
     def url(self) -> str:
-        """The address without user, password and database."""
+        """The node's URL, without the user, password and database."""
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"{'https' if self.uses_tls else 'http'}://{host}:{self.port}"
 
 
 def read_address(text: str) -> Address:
-    """Read ``host``, ``host:port`` or ``https://user:password@host:port/database``. Raises ValueError."""
+    """Parse ``host``, ``host:port`` or ``https://user:password@host:port/database``. Raises ValueError."""
     is_bare_ipv6 = text.count(":") > 1 and not set(text) & set("[]@/")
     url = text if "://" in text else f"http://[{text}]" if is_bare_ipv6 else f"http://{text}"
     try:

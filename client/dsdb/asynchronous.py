@@ -1,4 +1,4 @@
-"""The client for asyncio: the same methods, of which threads do the waiting."""
+"""The asyncio client, which runs the methods of the synchronous client in a thread pool."""
 
 from __future__ import annotations
 
@@ -16,21 +16,21 @@ if TYPE_CHECKING:
     from dsdb.result import Result
 
 MOST_AT_ONCE = 32
-"""Requests of one client at the same time; more wait."""
+"""The maximum number of concurrent requests per client. Additional requests wait."""
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
 
 
 class Call:
-    """Runs the steps of one call in threads. A step that is cancelled ends at the node, too."""
+    """Runs the blocking steps of one call in threads. Cancelling a step also cancels its request on the node."""
 
     def __init__(self, client: Client, threads: ThreadPoolExecutor) -> None:
         self.client = client.twin()
         self._threads = threads
 
     async def run(self, step: Callable[[], _T]) -> _T:
-        """The result of a step."""
+        """Run ``step`` in a worker thread and return its result."""
         try:
             return await asyncio.get_running_loop().run_in_executor(self._threads, step)
         except asyncio.CancelledError:
@@ -39,7 +39,7 @@ class Call:
 
 
 class Asked:
-    """A statement: ``await`` gives its rows as a ``Result``, ``async for`` its record batches as they come."""
+    """A pending statement. ``await`` returns its ``Result``; ``async for`` yields its record batches as they arrive."""
 
     def __init__(self, call: Call, ask: Callable[[Client], Result]) -> None:
         self._call = call
@@ -81,7 +81,7 @@ def _asked(method: Callable[Concatenate[Client, _P], Result]) -> Callable[Concat
 
 
 class AsyncClient:
-    """A cluster, for asyncio; see ``Client`` for the methods."""
+    """An asyncio client for a cluster. See ``Client`` for the methods."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
@@ -111,7 +111,7 @@ class AsyncClient:
 
 
 def async_form(connect: Callable[_P, Client]) -> Callable[_P, AsyncClient]:
-    """A function that makes a client for asyncio, with the arguments of one that makes an ordinary client."""
+    """Wrap a function that returns a ``Client`` so that it returns an ``AsyncClient``."""
 
     @functools.wraps(connect)
     def connect_async(*arguments: _P.args, **options: _P.kwargs) -> AsyncClient:

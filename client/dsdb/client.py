@@ -1,4 +1,4 @@
-"""What a program does with a cluster: ask in SQL and InfluxQL, write rows, list what is there."""
+"""The synchronous client: runs SQL and InfluxQL, writes rows, and lists databases and measurements."""
 
 from __future__ import annotations
 
@@ -24,14 +24,15 @@ if TYPE_CHECKING:
 
 _ARROW = "application/vnd.apache.arrow.stream"
 _MONITOR = "_internal"
-"""The database in which nodes store their own figures."""
+"""The database in which the nodes store their statistics."""
 
 
 class Client:
-    """A cluster. Several threads may use it at the same time.
+    """A thread-safe client for a cluster.
 
-    ``database``: whose measurements are asked and written. Without one it is the only database of the cluster, if there
-    is one only. ``time_zone``: of SQL, for days and for times without an offset. Every method raises ``dsdb.Error``.
+    ``database`` is the database to query and write to. If it is empty and the cluster has exactly one database, that
+    database is used. ``time_zone`` is the SQL time zone, which applies to day boundaries and to timestamps without an
+    offset. Any method may raise ``dsdb.Error``.
     """
 
     def __init__(self, nodes: Nodes, database: str = "", time_zone: str = "") -> None:
@@ -42,7 +43,7 @@ class Client:
         self._shard = ""
 
     def sql(self, text: str, /, *parameters: object, **named: object) -> Result:
-        """Run a statement of SQL, with values for ``$1``, ``$2`` … or for ``$name``."""
+        """Run a SQL statement. Positional arguments bind to ``$1``, ``$2`` …, and keyword arguments to ``$name``."""
         if parameters and named:
             raise TypeError("parameters are all numbered, as $1, or all named, as $host")
         fields = {"q": text, "db": self._database(), "tz": self.time_zone, "params": _json(parameters or named)}
@@ -50,7 +51,7 @@ class Client:
         return self._result("/sql", fields, is_repeatable=True)
 
     def influxql(self, text: str, /, **named: object) -> Result:
-        """Run statements of InfluxQL, with values for ``$name``. The rows of several stand one below the other."""
+        """Run InfluxQL statements, binding keyword arguments to ``$name``. Their rows are concatenated in order."""
         return self._influxql(text, self._database(), named)
 
     def write(
@@ -63,15 +64,15 @@ class Client:
         policy: str = "",
         consistency: str = "",
     ) -> None:
-        """Store the rows of a data frame, an Arrow table, a dictionary or a list of dictionaries.
+        """Write the rows of a data frame, an Arrow table, a dictionary or a list of dictionaries.
 
         ``tags`` lists the tag columns; all other columns are fields. ``time`` is the timestamp column. It defaults to
         the column named ``time``, or to a pandas index of timestamps. Integers are nanoseconds since 1970. Without a
         timestamp column, all rows get the current time. A pandas index without a name is never stored as a field.
         ``consistency`` is the consistency level, for example ``quorum``.
 
-        Rows may be written twice: the second time changes nothing. Raises WriteError for rows that are refused; the
-        others are stored.
+        Writing the same rows twice is harmless. Raises WriteError if any rows are rejected; the remaining rows are
+        stored.
         """
         table = read_table(data)
         if not len(table):
@@ -83,11 +84,11 @@ class Client:
         TableWriter(self._nodes, database, policy, consistency).write(table, layout)
 
     def databases(self) -> list[str]:
-        """The names of the databases."""
+        """Return the names of the databases."""
         return _names(self._influxql("SHOW DATABASES", "", {}))
 
     def tables(self) -> list[str]:
-        """The names of the measurements, which are the tables of SQL."""
+        """Return the names of the measurements, which SQL treats as tables."""
         database = self._chosen_database()
         found = _names(self.influxql("SHOW MEASUREMENTS"))
         if not found and database not in self.databases():
@@ -95,20 +96,20 @@ class Client:
         return found
 
     def twin(self) -> Client:
-        """The same client, whose ``interrupt`` ends its own requests only."""
+        """Return a copy of this client whose ``interrupt`` cancels only the copy's requests."""
         made = copy.copy(self)
         made._nodes = self._nodes.twin()
         return made
 
     def of_shard(self, number: int, owners: Sequence[str]) -> Client:
-        """A client that reads one shard with ``sql``, from one of its owners (``host:port``) if one answers."""
+        """Return a client whose ``sql`` reads only one shard, preferably from one of its ``owners`` (``host:port``)."""
         made = self.twin()
         made._shard = str(number)
         made._nodes.prefer(owners)
         return made
 
     def interrupt(self) -> None:
-        """End what other threads wait for."""
+        """Cancel the requests that other threads are waiting for."""
         self._nodes.interrupt()
 
     def close(self) -> None:
@@ -125,7 +126,7 @@ class Client:
 
     def _influxql(self, text: str, database: str, named: dict[str, object]) -> Result:
         fields = {"q": text, "db": database, "params": _json(named)}
-        # It may be a change, which would fail the second time.
+        # InfluxQL may modify the cluster, and a repeated change could fail.
         return self._result("/query", fields, is_repeatable=False)
 
     def _result(self, path: str, fields: dict[str, str], *, is_repeatable: bool) -> Result:
@@ -166,7 +167,7 @@ def _json(parameters: Sequence[object] | dict[str, object]) -> str:
 
 
 def _plain(value: object) -> object:
-    """A value that JSON does not have: times as text, those of NumPy as Python has them."""
+    """Convert a value for JSON: dates become ISO strings, and NumPy scalars become Python values."""
     if isinstance(value, datetime.date):
         return value.isoformat()
     return value.item() if hasattr(value, "item") else str(value)

@@ -1,4 +1,4 @@
-"""One HTTP connection to a node, and the answers that come through it."""
+"""A single HTTP connection to a node, and its responses."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from dsdb.errors import ConnectionFailed
 
 CONNECT_TIMEOUT_S = 5.0
 _SMALL_BYTES = 1 << 20
-"""An answer of known size up to this is read at once, so that its connection is free for the next request."""
+"""A response of known size up to this limit is read immediately, which frees its connection for reuse."""
 _WRONG_NAME, _WRONG_TIME = (62, 64), (9, 10)
 """OpenSSL's verification codes: host name or IP address mismatch; not yet valid or expired."""
 _NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
@@ -26,9 +26,10 @@ _NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
 
 
 class Request(NamedTuple):
-    """A POST. ``is_repeatable``: to carry it out twice is as good as once.
+    """A POST request.
 
-    ``is_patient``: it is repeated for a while where no node can serve it.
+    ``is_repeatable`` is True if the request is idempotent. ``is_patient`` is True if the request is retried for a while
+    when no node can serve it.
     """
 
     target: str
@@ -39,16 +40,16 @@ class Request(NamedTuple):
 
 
 def form(path: str, fields: Mapping[str, str], accept: str, *, is_repeatable: bool) -> Request:
-    """A request with the fields that have a value."""
+    """Build a form-encoded request from the non-empty fields."""
     body = urlencode({name: value for name, value in fields.items() if value}).encode()
     headers = {"Content-Type": "application/x-www-form-urlencoded", "Accept": accept}
     return Request(path, body, headers, is_repeatable)
 
 
 class Answer:
-    """The answer to a request. Its body is read like a file, so that Arrow takes it without a copy.
+    """An HTTP response with a file-like body, which Arrow can read without copying.
 
-    ``on_end`` is called once, with whether the connection can serve another request.
+    ``on_end`` is called once when the response is finished. Its argument is True if the connection can be reused.
     """
 
     def __init__(self, url: str, response: http.client.HTTPResponse, on_end: Callable[[bool], None]) -> None:
@@ -65,11 +66,11 @@ class Answer:
 
     @property
     def closed(self) -> bool:
-        """As files have it."""
+        """True if the body is closed, as for a file object."""
         return self._body.closed
 
     def read(self, size: int) -> bytes:
-        """The next ``size`` bytes. Raises ConnectionFailed where there are not as many."""
+        """Read exactly ``size`` bytes. Raises ConnectionFailed if the body is shorter."""
         data, self._ahead = self._ahead, b""
         data += self._read(size - len(data))
         if len(data) < size:
@@ -78,14 +79,14 @@ class Answer:
         return data
 
     def at_end(self) -> bool:
-        """Whether all has been read. Raises ConnectionFailed where the answer broke off."""
+        """Return True if the whole body has been read. Raises ConnectionFailed if the connection fails."""
         self._ahead = self._ahead or self._read(1)
         if not self._ahead:
             self._end(was_read=True)
         return not self._ahead
 
     def document(self) -> dict[str, Any]:
-        """The JSON object of an error; of another text one with that as its ``error``."""
+        """Return the JSON object of an error response. Any other body is wrapped as ``{"error": text}``."""
         text = (self._ahead + self._read(None)).decode(errors="replace").strip()
         self._end(was_read=True)
         with contextlib.suppress(ValueError):
@@ -95,7 +96,7 @@ class Answer:
         return {"error": text or f"{self.url} answered with status {self.status}"}
 
     def close(self) -> None:
-        """End the answer. A node ends the query of which the answer is not taken."""
+        """Close the response. If the body has not been fully read, the node cancels the query."""
         self._body.close()
         self._end(was_read=False)
 
@@ -122,7 +123,7 @@ class Answer:
 
 
 class Connection:
-    """A connection to a node, which may serve one request after the other. Raises ConnectionFailed."""
+    """A persistent connection to a node, which serves one request at a time. Raises ConnectionFailed."""
 
     def __init__(self, address: Address, tls: ssl.SSLContext | None) -> None:
         self.address = address
@@ -137,7 +138,7 @@ class Connection:
             self._http.close()
             raise ConnectionFailed(f"{address.url} does not answer: {reason_of(error)}") from error
         self._socket: socket.socket = self._http.sock
-        # A query may take long without a byte; these end the wait for a machine that is gone.
+        # A query may send nothing for a long time, so use TCP keepalive to detect a host that has gone down.
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         for name, value in (("TCP_KEEPIDLE", 30), ("TCP_KEEPINTVL", 10), ("TCP_KEEPCNT", 3)):
             if hasattr(socket, name):
@@ -146,7 +147,7 @@ class Connection:
     def send(
         self, request: Request, headers: Mapping[str, str], timeout_s: float | None = None
     ) -> http.client.HTTPResponse:
-        """The answer to a request, its body still to be read; ``timeout_s``: how long the node may be silent."""
+        """Send a request and return the response with its body unread. ``timeout_s`` is the socket timeout."""
         try:
             self._socket.settimeout(timeout_s)
             self._http.request("POST", request.target, request.body, {**headers, **request.headers})
@@ -161,13 +162,13 @@ class Connection:
             raise
 
     def is_usable(self) -> bool:
-        """Whether an idle connection is still open: there is nothing to read unless the node has closed it."""
+        """Return True if this idle connection is still open. It becomes readable only if the node has closed it."""
         with selectors.DefaultSelector() as selector:
             selector.register(self._socket, selectors.EVENT_READ)
             return not selector.select(0)
 
     def interrupt(self) -> None:
-        """End what another thread waits for."""
+        """Shut down the socket, to interrupt another thread that is waiting on it."""
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
 
@@ -180,7 +181,7 @@ class Connection:
 
 
 def reason_of(error: Exception) -> str:
-    """What went wrong, in words."""
+    """Return a readable description of a connection error."""
     if isinstance(error, ssl.SSLCertVerificationError):
         if error.verify_code in _WRONG_NAME:
             remedy = "connect with a host name that the certificate lists"

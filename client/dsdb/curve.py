@@ -1,4 +1,4 @@
-"""Draws the rows of a table as curves over time: a small picture in SVG, for notebooks."""
+"""Draws a table as a small SVG line chart over time, for notebooks."""
 
 from __future__ import annotations
 
@@ -16,13 +16,14 @@ _LEFT, _LINE = 60, 16
 _COLOURS = ("#1f77b4", "#ff7f0e", "#2ca02c", "#d62728", "#9467bd", "#8c564b", "#e377c2", "#7f7f7f")
 
 Points = list[tuple[int, float, float]]
-"""Of each column of the picture that has values: its place, the lowest value and the highest."""
+"""The x position, minimum value and maximum value of each pixel column that has data."""
 
 
 def curve_of(table: Any) -> str:
-    """The picture; empty where there are no two times, or no numbers.
+    """Return an SVG chart, or an empty string if the table has no numbers or fewer than two distinct timestamps.
 
-    The rows with the same texts are a curve. Where all have the same, every column of numbers is one.
+    Rows with the same string values form one line. If all rows have the same string values, each numeric column is a
+    line.
     """
     time = next((field.name for field in table.schema if pa.types.is_timestamp(field.type)), None)
     numbers = [field.name for field in table.schema if is_number(field.type)]
@@ -45,9 +46,9 @@ def curve_of(table: Any) -> str:
 
 
 def _thinned(table: Any, time: str, numbers: list[str]) -> tuple[Any, list[str]]:
-    """The lowest and highest values of each curve in each column of the picture, and the names of the text columns.
+    """Return the minimum and maximum of each line per pixel column, and the names of the grouping columns.
 
-    Columns of one text only are left out.
+    String columns with only one distinct value are not used for grouping.
     """
     at = pc.cast(table[time], pa.int64())
     ends = pc.min_max(at).as_py()
@@ -88,7 +89,7 @@ def _picture(curves: dict[str, Points], title: str, left_out: int, ends: list[st
         places = (
             f"{_LEFT + x} {HEIGHT + _LINE - (y - low) * scale:.1f}" for x, *ys in points for y in dict.fromkeys(ys)
         )
-        return f"M{'L'.join(places)}h0"  # the end makes a dot of a single point
+        return f"M{'L'.join(places)}h0"  # h0 makes a single point visible
 
     coloured = list(zip(curves.items(), _COLOURS, strict=False))
     lines = "".join(

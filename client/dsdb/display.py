@@ -1,4 +1,4 @@
-"""How a result looks where nobody asked for a data frame: in a terminal, and in a notebook."""
+"""Renders a preview of a result, as text for terminals and as HTML for notebooks."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _LONGEST_CELL = 40
 
 
 def text_of(table: Any) -> str:
-    """The first rows in columns, and how many there are."""
+    """Return the first rows as aligned text, followed by the row count."""
     names, cells = _first_cells(table)
     widths = [max(map(len, column)) for column in zip(names, *cells, strict=True)]
     lines = ["  ".join(text.ljust(width) for text, width in zip(row, widths, strict=True)) for row in (names, *cells)]
@@ -22,7 +22,7 @@ def text_of(table: Any) -> str:
 
 
 def html_of(table: Any) -> str:
-    """The same as a table, below a curve where the rows have one."""
+    """Return the first rows as an HTML table, below a chart if the rows can be plotted."""
     names, cells = _first_cells(table)
     head = "".join(f"<th>{escape(name)}</th>" for name in names)
     body = "".join("<tr>" + "".join(f"<td>{escape(text)}</td>" for text in row) + "</tr>" for row in cells)

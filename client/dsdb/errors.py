@@ -1,13 +1,13 @@
-"""The errors of this package; where the server said what is wrong, the text is its sentence.
+"""The client's exceptions. If the server reported an error, the exception has the server's message.
 
 ::
 
     dsdb.Error
-    ├── ConnectionFailed    no node answers, or an answer broke off
-    ├── Unavailable         a node answers, and cannot serve the request now; later it may
-    ├── AccessDenied        user or password are wrong, or the user may not do this
-    ├── StatementError      a statement was refused
-    └── WriteError          rows were not stored
+    ├── ConnectionFailed    no node is reachable, or a response was interrupted
+    ├── Unavailable         a node is reachable but cannot serve the request now; retry later
+    ├── AccessDenied        the credentials are wrong, or the user does not have the privilege
+    ├── StatementError      a statement was rejected
+    └── WriteError          some rows were not stored
 """
 
 from __future__ import annotations
@@ -16,23 +16,23 @@ from collections.abc import Mapping
 
 
 class Error(Exception):
-    """Root of the errors of this package."""
+    """Base class of all exceptions that this package defines."""
 
 
 class ConnectionFailed(Error):
-    """No node answers, or an answer broke off."""
+    """No node is reachable, or a response was interrupted."""
 
 
 class Unavailable(Error):
-    """A node answers, and cannot serve the request now. Nothing is lost by asking again later."""
+    """A node is reachable but cannot serve the request now. It is safe to retry later."""
 
 
 class AccessDenied(Error):
-    """User or password are missing or wrong, or the user may not do this."""
+    """The credentials are missing or wrong, or the user does not have the required privilege."""
 
 
 class StatementError(Error):
-    """A statement was refused. ``position``: the character of its text that is wrong, from 1; 0 where unknown."""
+    """A statement was rejected. ``position`` is the 1-based character position of the error, or 0 if unknown."""
 
     def __init__(self, message: str, text: str = "", position: int = 0) -> None:
         super().__init__(message + (f"\n{_pointed(text, position - 1)}" if position else ""))
@@ -40,7 +40,7 @@ class StatementError(Error):
 
 
 class WriteError(Error):
-    """Rows were not stored. ``rows``: why, by number of the row from 0; not more than the first few."""
+    """Some rows were not stored. ``rows`` maps the 0-based indexes of the first few such rows to the reasons."""
 
     def __init__(self, message: str, rows: Mapping[int, str] | None = None) -> None:
         super().__init__(message)
@@ -48,6 +48,6 @@ class WriteError(Error):
 
 
 def _pointed(text: str, at: int) -> str:
-    """The line of a text in which a character stands, with a mark below it."""
+    """Return the line that contains offset ``at``, followed by a caret under that character."""
     start = text.rfind("\n", 0, at) + 1
     return f"{text[start:].partition(chr(10))[0]}\n{' ' * (at - start)}^"

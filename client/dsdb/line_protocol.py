@@ -1,7 +1,7 @@
-r"""Writes the rows of a table as line protocol, column by column.
+"""Converts a table to line protocol with vectorized column operations.
 
-Every row is a text with its line end, and one without any value is an empty line, so that what a node says of a line is
-about a row. Line protocol has no way to write a backslash before a blank, a comma, an equals sign or the end of a name.
+Each row becomes one line, and a row without values becomes an empty line, so the line numbers in a node's errors map to
+rows. Line protocol cannot express a backslash before a space, a comma, an equals sign or the end of a name.
 """
 
 from __future__ import annotations
@@ -17,14 +17,17 @@ import pyarrow.compute as pc
 from dsdb.column_types import is_number, is_text, is_time
 
 MOST_NAMED_ROWS = 20
-_TEXT = pa.large_string()  # a text with 64 bits for its end, so that no part of a table is too big
+_TEXT = pa.large_string()  # 64-bit offsets, so that large batches cannot overflow
 _LARGEST = (1 << 63) - 1
 _NAME = re.compile(r'(?:[^\x00-\x1f\\]|\\(?![ ,="]|\Z))+')
 _BAD_TAG_VALUE = r"[\r\n]|\\[ ,=]|\\$"
 
 
 class Layout(NamedTuple):
-    """Which column of a table is what; all others are fields. ``time``: without it every row has ``now_ns``."""
+    """The measurement, tag columns and time column of a table. All other columns are fields.
+
+    If ``time`` is None, every row gets the timestamp ``now_ns``.
+    """
 
     measurement: str
     tags: Sequence[str]
@@ -32,7 +35,7 @@ class Layout(NamedTuple):
     now_ns: int
 
     def check(self, schema: Any) -> None:
-        """Raise ValueError or TypeError if rows with these columns cannot be written so."""
+        """Raise ValueError or TypeError if a table with this schema cannot be written with this layout."""
         for name in (self.measurement, *(name for name in schema.names if name != self.time)):
             if not _NAME.fullmatch(name):
                 raise ValueError(
@@ -57,12 +60,12 @@ class Layout(NamedTuple):
             raise ValueError("there is no field: every column is a tag or the time")
 
     def fields(self, schema: Any) -> list[Any]:
-        """The columns that are fields; those of nothing but nulls are left out."""
+        """Return the field columns, excluding columns of the null type."""
         others = {*self.tags, self.time}
         return [field for field in schema if field.name not in others and not pa.types.is_null(field.type)]
 
     def precision(self, schema: Any) -> str:
-        """The unit of the times."""
+        """Return the precision of the timestamps."""
         if self.time is None or pa.types.is_integer(schema.field(self.time).type):
             return "ns"
         kind = schema.field(self.time).type
@@ -70,31 +73,31 @@ class Layout(NamedTuple):
 
 
 class Lines:
-    """The lines of a table, and why some rows have none."""
+    """A table converted to line protocol, and the reasons why any rows were rejected."""
 
     def __init__(self, table: Any, layout: Layout) -> None:
-        """``table`` has to pass the check of the layout; its rows are counted from 0."""
+        """Convert ``table``, which must have passed ``layout.check``. Rows are numbered from 0."""
         self.problems: dict[int, str] = {}
         self._refused: Any = pa.scalar(False)
         key = self._key(table, layout)
         times = self._times(table, layout)
         cells = [self._cell(field, _column(table, field.name)) for field in layout.fields(table.schema)]
         has_none = functools.reduce(pc.and_, map(pc.is_null, cells))
-        # Arrow leaves out rows of which all texts are null.
+        # Arrow's join would drop the rows in which every string is null.
         cells[0] = pc.if_else(has_none, pa.scalar("", _TEXT), cells[0])
         fields = _joined(*cells, between=",", null_handling="skip")
         lines = _joined(*key, " ", fields, " ", times, "\n")
         self.texts = pc.if_else(pc.or_(has_none, self._refused), pa.scalar("\n", _TEXT), lines)
 
     def _refuse(self, rows: Any, reason: str) -> None:
-        """Note the rows for which ``rows`` is true."""
+        """Reject the rows selected by the boolean mask ``rows``, and record the reason."""
         if pc.any(rows).as_py():
             for row in pc.indices_nonzero(rows)[:MOST_NAMED_ROWS].to_pylist():
                 self.problems.setdefault(row, reason)
             self._refused = pc.or_(self._refused, rows)
 
     def _key(self, table: Any, layout: Layout) -> list[Any]:
-        """The texts that, joined, are measurement and tags."""
+        """Return the string parts that form each row's series key when concatenated."""
         key: list[Any] = [layout.measurement.replace(",", r"\,").replace(" ", r"\ ")]
         for name in layout.tags:
             coded = _column(table, name)
@@ -124,7 +127,7 @@ class Lines:
         return pc.cast(pc.cast(times, pa.int64()), _TEXT)
 
     def _cell(self, field: Any, values: Any) -> Any:
-        """``name=value`` of each row, null where there is none."""
+        """Return ``name=value`` for each row, or null if the row has no value."""
         kind, suffix = field.type, ""
         if pa.types.is_boolean(kind):
             texts = pc.cast(values, _TEXT)
@@ -147,7 +150,7 @@ class Lines:
 
 
 def _joined(*parts: Any, between: str = "", null_handling: str = "emit_null") -> Any:
-    """The texts of each row as one; a plain text is the same for every row."""
+    """Concatenate the parts row by row. A plain string is repeated for every row."""
     texts = [pa.scalar(part, _TEXT) if isinstance(part, str) else part for part in (*parts, between)]
     return pc.binary_join_element_wise(*texts, null_handling=null_handling)
 

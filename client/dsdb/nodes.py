@@ -1,4 +1,4 @@
-"""Chooses the node that serves a request: the one that did last, else the next one that can."""
+"""Routes each request to the node that last responded, and fails over to the other nodes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from dsdb.connection import Answer, Connection, Request
 from dsdb.errors import ConnectionFailed, Error, Unavailable
 
 PATIENCE_S = 60.0
-"""How long a patient request is repeated; a node restarts and a leader is elected in less."""
+"""How long a request with ``is_patient`` is retried. A node restart or a leader election takes less time."""
 _FIRST_PAUSE_S = 0.25
 _LONGEST_PAUSE_S = 5.0
 _CANNOT_NOW = (502, 503, 504)
@@ -25,7 +25,7 @@ _OUTCOME_UNKNOWN = 504
 
 
 class Nodes:
-    """The nodes of a cluster. Several threads may use them at the same time."""
+    """A thread-safe set of a cluster's nodes, with their pooled connections."""
 
     def __init__(
         self,
@@ -34,32 +34,32 @@ class Nodes:
         timeout_s: float | None = None,
         tls: ssl.SSLContext | None = None,
     ) -> None:
-        """``headers``: of every request; ``timeout_s``: how long a node may be silent."""
+        """Create the pool. ``headers`` are sent with every request, and ``timeout_s`` is the socket timeout."""
         self._addresses = addresses
         self._headers = headers
         self._timeout_s = timeout_s
         self._tls = tls
         self._answered_at: dict[Address, float] = {}
         self._idle: dict[Address, list[Connection]] = defaultdict(list)
-        # Weak: an answer that nobody reads any more closes its connection.
+        # Use weak references, so that an abandoned response closes its connection.
         self._busy: WeakSet[Connection] = WeakSet()
         self._interrupted = threading.Event()
 
     def twin(self) -> Nodes:
-        """The same nodes and idle connections, for requests that can be interrupted by themselves."""
+        """Return a copy that shares the nodes and idle connections, but can be interrupted independently."""
         made = copy.copy(self)
         made._busy = WeakSet()
         made._interrupted = threading.Event()
         return made
 
     def prefer(self, addresses: Sequence[str]) -> None:
-        """Ask these nodes before the others."""
+        """Try the given nodes first."""
         uses_tls = self._addresses[0].uses_tls
         first = [read_address(text)._replace(uses_tls=uses_tls) for text in addresses]
         self._addresses = [*first, *self._addresses]
 
     def ask(self, request: Request) -> Answer:
-        """The answer of a node. Raises ConnectionFailed and Unavailable where none can serve the request."""
+        """Send a request and return the response. Raises ConnectionFailed or Unavailable if no node can serve it."""
         give_up_at, pause_s = time.monotonic() + PATIENCE_S, _FIRST_PAUSE_S
         while True:
             failures: list[Error] = []
@@ -69,26 +69,29 @@ class Nodes:
                     self._answered_at[address] = time.monotonic()
                     return found
                 failures.append(found)
-            # Where no node has ever answered the addresses are wrong, more likely than all nodes away.
+            # If no node has ever responded, the addresses are probably wrong, so do not retry.
             may_wait = request.is_patient and self._answered_at and time.monotonic() + pause_s < give_up_at
             if not may_wait or self._interrupted.wait(pause_s):
                 raise _one_of(failures)
             pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
 
     def interrupt(self) -> None:
-        """End all that is asked now, also in other threads."""
+        """Cancel all requests in progress, including requests in other threads."""
         self._interrupted.set()
         for connection in tuple(self._busy):
             connection.interrupt()
 
     def close(self) -> None:
-        """Close the connections; the next request opens another."""
+        """Close the connections. The next request opens a new connection."""
         for connection in (*self._busy, *itertools.chain(*self._idle.values())):
             connection.close()
         self._idle.clear()
 
     def _try(self, address: Address, request: Request) -> Answer | Error:
-        """The answer of a node, or why another one has to serve the request. Raises what no other node can mend."""
+        """Send a request to one node. Return its response, or the error if another node should be tried.
+
+        The error is raised instead if retrying the request would be unsafe.
+        """
         try:
             connection = self._connection(address)
         except ConnectionFailed as error:
@@ -128,6 +131,6 @@ class Nodes:
 
 
 def _one_of(failures: Sequence[Error]) -> Error:
-    """The error of a request that no node served: what a node said, if one said something."""
+    """Return the error for a request that no node served, preferring an error that a node reported."""
     said = [failure for failure in failures if isinstance(failure, Unavailable)]
     return said[0] if said else ConnectionFailed("; ".join(map(str, failures)))

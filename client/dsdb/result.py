@@ -1,4 +1,4 @@
-"""The rows that a statement gives, as the kinds of tables that people use."""
+"""A statement's result, which can be converted to Arrow, Polars, pandas or dictionaries."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ if TYPE_CHECKING:
 
 
 class Result:
-    """The rows of a statement.
+    """The result of a statement.
 
-    They are read from the node when they are first used, and kept from then on; only ``batches`` keeps none. What
-    reads raises ConnectionFailed where the answer breaks off.
+    The rows are fetched from the node on first use and then cached, except by ``batches``, which streams them. Methods
+    that read rows raise ConnectionFailed if the response is interrupted.
     """
 
     def __init__(self, answer: Answer) -> None:
@@ -31,13 +31,13 @@ class Result:
         self._is_taken = False
 
     def arrow(self) -> Any:
-        """All rows as a ``pyarrow.Table``."""
+        """Return all rows as a ``pyarrow.Table``."""
         if self._table is None:
             self._table = joined(list(self.batches()))
         return self._table
 
     def polars(self) -> polars.DataFrame:
-        """All rows as a data frame of Polars, which has to be installed."""
+        """Return all rows as a Polars data frame. Polars must be installed."""
         import polars
 
         frame = polars.from_arrow(self.arrow())
@@ -45,16 +45,16 @@ class Result:
         return frame
 
     def pandas(self) -> pandas.DataFrame:
-        """All rows as a data frame of pandas, which has to be installed."""
+        """Return all rows as a pandas data frame. pandas must be installed."""
         frame: pandas.DataFrame = self.arrow().to_pandas()
         return frame
 
     def rows(self) -> list[dict[str, Any]]:
-        """All rows, each as a dictionary; times are cut to microseconds, which is what ``datetime`` has."""
+        """Return all rows as dictionaries. Timestamps are truncated to microseconds, the precision of ``datetime``."""
         return rows_of(self.arrow())
 
     def batches(self) -> Iterator[Any]:
-        """The rows as ``pyarrow.RecordBatch``, one after the other as they come."""
+        """Return an iterator that streams the rows as ``pyarrow.RecordBatch`` objects."""
         if self._table is not None:
             return iter(self._table.to_batches())
         if self._is_taken:
@@ -63,7 +63,7 @@ class Result:
         return batches_of(self._answer)
 
     def close(self) -> None:
-        """End the statement, if its rows have not been read."""
+        """Close the result. This cancels the statement if its rows have not been read."""
         self._answer.close()
 
     def __enter__(self) -> Result:
@@ -75,7 +75,7 @@ class Result:
         self.close()
 
     def __arrow_c_stream__(self, requested_schema: object = None) -> object:
-        """The rows for any library that takes Arrow."""
+        """Export the rows through the Arrow PyCapsule interface."""
         return self.arrow().__arrow_c_stream__(requested_schema)
 
     def __repr__(self) -> str:

@@ -1,4 +1,4 @@
-"""DSDB as a format of Spark, whose machines read the shards of a measurement in parallel, each from an owner.
+"""A Spark data source for DSDB. Executors read a measurement's shards in parallel, each from one of its owners.
 
 ::
 
@@ -29,7 +29,7 @@ _TYPES = {
     "int64": "bigint",
     "bool": "boolean",
 }
-"""Of columns: Spark's name for that of Arrow."""
+"""Maps Arrow type names to Spark type names."""
 _SHARDS = """
 SELECT shard_id, http_addrs FROM system.shards
 WHERE database = current_database() AND retention_policy = $1 AND end_time > $2 AND start_time < $3
@@ -40,7 +40,7 @@ _SUBQUERY = re.compile(r"\bselect\b|\(\s*+(?:from|table)\b", re.IGNORECASE)
 
 
 def register(spark: Any) -> None:
-    """Make the format known to a Spark session."""
+    """Register the ``dsdb`` format with a Spark session."""
     spark.dataSource.register(DataSource)
 
 
@@ -49,22 +49,22 @@ class DataSource(api.DataSource):  # type: ignore[misc]
 
     @classmethod
     def name(cls) -> str:
-        """The name of the format."""
+        """Return the format name that Spark uses for this data source."""
         return "dsdb"
 
     def schema(self) -> str:
-        """The columns of the measurement."""
+        """Return the measurement's columns as a Spark DDL string."""
         place = _Place(self.options)
         with place.connect() as client:
             columns = client.sql(f"SELECT * FROM {place.table} LIMIT 0").arrow().schema  # noqa: S608
         return ", ".join(f"`{column.name.replace('`', '``')}` {_TYPES[str(column.type)]}" for column in columns)
 
     def reader(self, schema: Any) -> _Reader:
-        """Reads the columns of ``schema``."""
+        """Return a reader for the columns in ``schema``."""
         return _Reader(_Place(self.options), schema.fieldNames(), self.options)
 
     def writer(self, schema: Any, overwrite: bool) -> _Writer:
-        """Writes rows with the columns of ``schema``. Raises ValueError where they cannot be points."""
+        """Return a writer for rows with ``schema``. Raises ValueError for overwrite mode or a missing column."""
         if overwrite:
             raise ValueError('the format dsdb only adds rows: write with mode("append")')
         place, names = _Place(self.options), schema.fieldNames()
@@ -78,7 +78,7 @@ class DataSource(api.DataSource):  # type: ignore[misc]
 
 
 class _Place:
-    """A measurement as the options of a data source name it."""
+    """The measurement and connection settings given in a data source's options."""
 
     def __init__(self, options: Mapping[str, str]) -> None:
         if "path" not in options:
@@ -87,21 +87,21 @@ class _Place:
         self.name = options["path"]
         self.policy = options.get("policy", "")
         self.tags = [name.strip() for name in options.get("tags", "").split(",") if name.strip()]
-        # A task that Spark repeats has to write the same points again, so rows without a time are none.
+        # A retried Spark task must write the same points, so a time column is required.
         self.time = options.get("time", "time")
 
     @property
     def table(self) -> str:
-        """Its name in SQL."""
+        """The measurement's quoted table name in SQL."""
         return ".".join(_quoted(part) for part in (self.policy, self.name) if part)
 
     def connect(self) -> Client:
-        """A client of its cluster and database."""
+        """Return a client for the configured cluster and database."""
         database, user, password = (self._options.get(name, "") for name in ("database", "user", "password"))
         return dsdb.connect(*self._options.get("url", "").split(), database=database, user=user, password=password)
 
     def write(self, client: Client, rows: Any) -> None:
-        """Store rows."""
+        """Write rows to the measurement."""
         consistency = self._options.get("consistency", "")
         client.write(rows, self.name, tags=self.tags, time=self.time, policy=self.policy, consistency=consistency)
 
@@ -126,7 +126,7 @@ class _Reader(api.DataSourceReader):  # type: ignore[misc]
             )
 
     def partitions(self) -> list[Any]:
-        """The shards, each with its owners."""
+        """Return one partition per shard, with the shard's ID and owners."""
         with self._place.connect() as client:
             policies = {row["name"]: row["default"] for row in client.influxql("SHOW RETENTION POLICIES").rows()}
             policy = self._place.policy or next((name for name, is_default in policies.items() if is_default), "")
@@ -136,11 +136,11 @@ class _Reader(api.DataSourceReader):  # type: ignore[misc]
         return [api.InputPartition((shard["shard_id"], shard["http_addrs"])) for shard in shards]
 
     def read(self, partition: Any) -> Iterator[Any]:
-        """The rows of a shard. Where an answer breaks off Spark repeats the task, with another owner."""
+        """Yield a shard's record batches. If the response is interrupted, Spark retries the task with another owner."""
         if partition.value is None:
-            return  # Spark's own partition, where there is no shard
+            return  # Spark's placeholder partition if there are no shards
         number, owners = partition.value
-        first = number % max(len(owners), 1)  # so that each owner is asked for some shards
+        first = number % max(len(owners), 1)  # spread the shards across their owners
         with self._place.connect().of_shard(number, owners[first:] + owners[:first]) as client:
             yield from client.sql(self._statement()).batches()
 
@@ -162,7 +162,7 @@ class _Written(api.WriterCommitMessage):  # type: ignore[misc]
 
 
 class _Writer(api.DataSourceArrowWriter):  # type: ignore[misc]
-    """Writes the rows of each partition as they come."""
+    """Writes the rows of each partition in batches as they arrive."""
 
     def __init__(self, place: _Place) -> None:
         self._place = place
@@ -173,7 +173,7 @@ class _Writer(api.DataSourceArrowWriter):  # type: ignore[misc]
         with self._place.connect() as client:
             for rows in iterator:
                 if not self._place.tags:
-                    # A copy, which does not keep the other columns in memory.
+                    # Copy the column, so that the other columns can be freed.
                     timestamps = pa.concat_arrays([rows.column(self._place.time).drop_null()])
                     _check_unique([timestamps])
                     written.timestamps.append(timestamps)

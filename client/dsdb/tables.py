@@ -1,4 +1,4 @@
-"""Arrow tables as this package passes them on: made of what a node sends, or of what a person gives."""
+"""Converts node responses and user data to Arrow tables."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ from dsdb.connection import Answer
 from dsdb.errors import Error
 
 _UNNAMED_LEVEL = re.compile(r"__index_level_\d+__")
-"""Arrow's name for a pandas index level that has no name, or the name of a column."""
+"""Matches Arrow's name for a pandas index level that is unnamed or has the same name as a column."""
 _FIELD_TYPES = {pa.string(): (1, "_string"), pa.bool_(): (2, "_boolean")}
-"""The rank and the column suffix of the field types that are not numbers."""
+"""The rank and the column name suffix of each non-numeric field type."""
 
 
 def batches_of(answer: Answer) -> Generator[Any, None, None]:
-    """The record batches of an answer, which has an Arrow stream for each statement and set of columns.
+    """Yield the record batches of a response, which has one Arrow stream per statement and set of columns.
 
-    A stream without rows gives an empty batch, which tells its columns.
+    A stream without rows yields one empty batch, so that its columns are known.
     """
     while not answer.at_end():
         reader = pa.ipc.open_stream(answer)
@@ -37,7 +37,7 @@ def batches_of(answer: Answer) -> Generator[Any, None, None]:
 
 
 def _with_own_names(schema: Any) -> Any:
-    """The columns, each under a name that no other has, as data frames need it."""
+    """Return the schema with unique column names, which data frames require."""
     names: dict[str, None] = {}
     for field in schema:
         is_measurement = (field.metadata or {}).get(b"dsdb.role") == b"measurement"
@@ -51,7 +51,7 @@ def _with_own_names(schema: Any) -> Any:
 
 
 def joined(batches: Sequence[Any]) -> Any:
-    """All batches as one table; where they have different columns, with nulls in the others."""
+    """Concatenate the batches into one table. Columns that a batch does not have are filled with nulls."""
     if not batches:
         return pa.table({})
     if all(batch.schema == batches[0].schema for batch in batches):
@@ -85,7 +85,7 @@ def _with_one_type_per_column(batches: Sequence[Any]) -> list[Any]:
 
 
 def rows_of(table: Any) -> list[dict[str, Any]]:
-    """The rows as dictionaries; times are cut to microseconds, which is what ``datetime`` has."""
+    """Return the rows as dictionaries. Timestamps are truncated to microseconds, the precision of ``datetime``."""
     fields = [
         field.with_type(pa.timestamp("us", field.type.tz)) if pa.types.is_timestamp(field.type) else field
         for field in table.schema

@@ -1,4 +1,4 @@
-"""Sends the rows of a table to the nodes, some megabytes at a time, and finds out which were refused."""
+"""Writes a table to the cluster in batches of a few megabytes, and reports the rejected rows."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ from dsdb.nodes import Nodes
 
 CELLS_PER_REQUEST = 200_000
 BYTES_PER_REQUEST = 8_000_000
-"""Of a table. A node takes 25 MB of line protocol, if it is not told otherwise."""
+"""The table bytes per request. By default, a node accepts up to 25 MB of line protocol."""
 _TOO_LARGE = 413
 _MOST_REASONS = 5
 _DROPPED = re.compile(r"partial write: (.*) dropped=(\d+)", re.DOTALL)
-"""What a node says of rows that it does not name."""
+"""Matches a node's partial write error, which counts the dropped rows without identifying them."""
 
 
 class TableWriter:
-    """Writes tables to one place, and collects why rows are refused; the others are stored."""
+    """Writes tables to one database and retention policy, and collects the reasons for any rejected rows."""
 
     def __init__(self, nodes: Nodes, database: str, policy: str = "", consistency: str = "") -> None:
         self._nodes = nodes
@@ -39,7 +39,11 @@ class TableWriter:
         self._parts: dict[str, tuple[int, int, int]] = {}
 
     def write(self, table: Any, layout: Layout) -> None:
-        """Write all rows. Raises WriteError if some are not stored, ConnectionFailed and Unavailable if none can be."""
+        """Write all rows.
+
+        Raises WriteError if some rows are not stored, and ConnectionFailed or Unavailable if no node can serve the
+        write.
+        """
         layout.check(table.schema)
         if layout.time is None and len(table) > _series_count(table, layout.tags):
             raise ValueError("rows with the same tags have no time, so that only the last would stay: say time=…")
@@ -58,7 +62,7 @@ class TableWriter:
         return "; ".join(reasons[:_MOST_REASONS] + ["…"] * (len(reasons) > _MOST_REASONS))
 
     def _send(self, target: str, texts: Any, first: int) -> None:
-        """Send the lines of the rows from ``first``."""
+        """Send a batch of lines. ``first`` is the index of the batch's first row in the table."""
         headers = {"Content-Type": "text/plain; charset=utf-8"}
         answer = self._nodes.ask(Request(target, _body_of(texts), headers, is_patient=True))
         if answer.status < 300:
@@ -96,7 +100,7 @@ def _series_count(table: Any, tags: Sequence[str]) -> int:
 
 
 def _made_ahead(table: Any, layout: Layout) -> Iterator[tuple[int, Lines]]:
-    """The lines of a part of the rows after the other, with its first row; the next ones are made meanwhile."""
+    """Yield each batch's first row index and its lines, while the next batch is converted in the background."""
     row_bytes = table.nbytes // max(len(table), 1) + 1
     step = max(1, min(CELLS_PER_REQUEST // table.num_columns, BYTES_PER_REQUEST // row_bytes))
     with ThreadPoolExecutor(1, "dsdb-lines") as maker:
@@ -108,7 +112,7 @@ def _made_ahead(table: Any, layout: Layout) -> Iterator[tuple[int, Lines]]:
 
 
 def _body_of(texts: Any) -> memoryview:
-    """The texts one after the other, as they stand in memory."""
+    """Return a zero-copy view of the concatenated strings in an Arrow array."""
     _, offsets, data = texts.buffers()
     ends = memoryview(offsets).cast("q")
     return memoryview(data)[ends[texts.offset] : ends[texts.offset + len(texts)]]
