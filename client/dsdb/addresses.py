@@ -34,12 +34,13 @@ def read_address(text: str) -> Address:
         parts = urlsplit(url)
         port = parts.port or DEFAULT_PORT
     except ValueError as error:
-        raise ValueError(f"no address of a node: {_without_password(text)} ({error})") from None
+        raise ValueError(f"invalid node address: {_without_password(text)} ({error})") from None
     is_node = parts.scheme in ("http", "https") and re.fullmatch(r"[^\s\x00-\x1f]+", parts.hostname or "")
     if not is_node or parts.query or parts.fragment:
         raise ValueError(
-            f"no address of a node: {_without_password(text)}. Give host, host:port or "
-            "https://user:password@host:port/database; write / ? # @ : in a name or password as %2F %3F %23 %40 %3A."
+            f"invalid node address: {_without_password(text)}. Use host, host:port or "
+            "https://user:password@host:port/database; write / ? # @ : in a name or password as %2F %3F %23 %40 "
+            "%3A."
         )
     return Address(
         parts.hostname or "",

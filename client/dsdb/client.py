@@ -45,7 +45,7 @@ class Client:
     def sql(self, text: str, /, *parameters: object, **named: object) -> Result:
         """Run a SQL statement. Positional arguments bind to ``$1``, ``$2`` …, and keyword arguments to ``$name``."""
         if parameters and named:
-            raise TypeError("parameters are all numbered, as $1, or all named, as $host")
+            raise TypeError("parameters must be either all positional ($1) or all named ($host)")
         fields = {"q": text, "db": self._database(), "tz": self.time_zone, "params": _json(parameters or named)}
         fields["shards"] = self._shard
         return self._result("/sql", fields, is_repeatable=True)
@@ -149,13 +149,13 @@ class Client:
     def _chosen_database(self) -> str:
         if database := self._database():
             return database
-        raise Error(f"no database is chosen; {self._choice()}")
+        raise Error(f"no database is selected; {self._choice()}")
 
     def _choice(self) -> str:
         names = [name for name in self.databases() if name != _MONITOR]
         if names:
-            return f"connect(…, database=…) takes one of these: {', '.join(names)}"
-        return 'influxql("CREATE DATABASE weather") makes the first one'
+            return f"pass one of these to connect(…, database=…): {', '.join(names)}"
+        return 'create one with influxql("CREATE DATABASE weather")'
 
 
 def _names(result: Result) -> list[str]:

@@ -75,7 +75,7 @@ class Answer:
         data += self._read(size - len(data))
         if len(data) < size:
             self.close()
-            raise self._broken("it ended early")
+            raise self._broken("the body is truncated")
         return data
 
     def at_end(self) -> bool:
@@ -93,7 +93,7 @@ class Answer:
             document = json.loads(text)
             if isinstance(document, dict) and "error" in document:
                 return document
-        return {"error": text or f"{self.url} answered with status {self.status}"}
+        return {"error": text or f"{self.url} returned status {self.status}"}
 
     def close(self) -> None:
         """Close the response. If the body has not been fully read, the node cancels the query."""
@@ -117,8 +117,8 @@ class Answer:
 
     def _broken(self, why: str) -> ConnectionFailed:
         return ConnectionFailed(
-            f"the answer of {self.url} broke off: {why}. The query failed or was ended there, or the node went away; "
-            "the log of the node says more."
+            f"the response from {self.url} was interrupted: {why}. The query failed or was killed, or the node "
+            "went down; see the node's log for details."
         )
 
 
@@ -136,7 +136,7 @@ class Connection:
             self._http.connect()
         except (OSError, UnicodeError) as error:
             self._http.close()
-            raise ConnectionFailed(f"{address.url} does not answer: {reason_of(error)}") from error
+            raise ConnectionFailed(f"{address.url} is unreachable: {reason_of(error)}") from error
         self._socket: socket.socket = self._http.sock
         # A query may send nothing for a long time, so use TCP keepalive to detect a host that has gone down.
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -155,7 +155,7 @@ class Connection:
         except (OSError, http.client.HTTPException) as error:
             self.close()
             raise ConnectionFailed(
-                f"the connection to {self.address.url} was lost before an answer came: {reason_of(error)}"
+                f"the connection to {self.address.url} was lost before a response arrived: {reason_of(error)}"
             ) from error
         except BaseException:
             self.close()
@@ -193,15 +193,15 @@ def reason_of(error: Exception) -> str:
             )
         return f"its certificate is not trusted ({error.verify_message}); {remedy}"
     if isinstance(error, ssl.SSLError) and error.reason in _NOT_TLS:
-        return "it does not speak TLS: enable [http] https-enabled there, or use http:// to connect unencrypted"
+        return "it does not use TLS: enable [http] https-enabled on the node, or use http:// to connect unencrypted"
     if isinstance(error, ssl.SSLError):
         return f"the TLS connection failed ({error.reason or error})"
     if isinstance(error, TimeoutError):
-        return "nothing came in time"
+        return "timed out"
     if isinstance(error, socket.gaierror | UnicodeError):
-        return "the name of the host is not known"
+        return "the host name does not resolve"
     if isinstance(error, http.client.RemoteDisconnected | http.client.IncompleteRead):
         return "it closed the connection"
     if isinstance(error, http.client.HTTPException):
-        return "it does not speak HTTP"
+        return "it did not send a valid HTTP response"
     return (isinstance(error, OSError) and error.strerror) or str(error) or type(error).__name__

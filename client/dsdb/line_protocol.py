@@ -39,22 +39,24 @@ class Layout(NamedTuple):
         for name in (self.measurement, *(name for name in schema.names if name != self.time)):
             if not _NAME.fullmatch(name):
                 raise ValueError(
-                    f"{name!r} cannot be a name in line protocol: it is empty, or has a control character, or a "
-                    "backslash at its end or before a blank, a comma, a quote or an equals sign"
+                    f"{name!r} is not a valid name in line protocol: it is empty, or has a control character, or "
+                    "a backslash at its end or before a space, a comma, a quote or an equals sign"
                 )
         if self.measurement.startswith("#"):
-            raise ValueError(f"{self.measurement!r} cannot be a measurement in line protocol: # begins a comment")
+            raise ValueError(f"{self.measurement!r} cannot be a measurement in line protocol: # starts a comment")
         for name in (*self.tags, *([] if self.time is None else [self.time])):
             if name not in schema.names:
-                raise ValueError(f"there is no column {name!r}; there are {', '.join(map(repr, schema.names))}")
+                raise ValueError(f"there is no column {name!r}; the columns are {', '.join(map(repr, schema.names))}")
         if self.time is not None and not is_time(schema.field(self.time).type):
-            raise TypeError(f"column {self.time!r} has no times but {schema.field(self.time).type}")
+            raise TypeError(
+                f"column {self.time!r} must contain timestamps, but has type {schema.field(self.time).type}"
+            )
         fields = self.fields(schema)
         for field in fields:
             if not (is_number(field.type) or is_text(field.type) or pa.types.is_boolean(field.type)):
                 raise TypeError(
-                    f"column {field.name!r} has {field.type}: fields are numbers, texts and booleans"
-                    + (f". If these are the times of the rows, say time={field.name!r}" * is_time(field.type))
+                    f"column {field.name!r} has type {field.type}: fields must be numbers, strings or booleans"
+                    + (f". If this column holds the timestamps, pass time={field.name!r}" * is_time(field.type))
                 )
         if not fields:
             raise ValueError("there is no field: every column is a tag or the time")
@@ -106,7 +108,10 @@ class Lines:
             values = pc.cast(coded.dictionary, _TEXT)
             bad = pc.fill_null(pc.match_substring_regex(values, _BAD_TAG_VALUE), False)
             if pc.any(bad).as_py():
-                reason = f"tag {name!r} has a line end, or a backslash before a blank, a comma, = or its end"
+                reason = (
+                    f"tag {name!r} contains a line break, or a backslash before a space, a comma, = or the end of "
+                    "the value"
+                )
                 self._refuse(pc.fill_null(bad.take(coded.indices), False), reason)
             for special in ",", " ", "=":
                 values = pc.replace_substring(values, special, f"\\{special}")
@@ -122,7 +127,7 @@ class Lines:
         if pa.types.is_date(times.type):
             times = pc.cast(times, pa.timestamp("s"))
         if times.null_count:
-            self._refuse(pc.is_null(times), f"column {layout.time!r} has no time")
+            self._refuse(pc.is_null(times), f"column {layout.time!r} has no timestamp")
             times = pc.fill_null(times, 0)
         return pc.cast(pc.cast(times, pa.int64()), _TEXT)
 
@@ -134,7 +139,7 @@ class Lines:
         elif pa.types.is_integer(kind):
             if pa.types.is_uint64(kind):
                 is_large = pc.fill_null(pc.greater(values, pa.scalar(_LARGEST, pa.uint64())), False)
-                self._refuse(is_large, f"{field.name!r} is above the largest integer, {_LARGEST}")
+                self._refuse(is_large, f"{field.name!r} exceeds the maximum integer, {_LARGEST}")
             texts, suffix = pc.cast(values, _TEXT), "i"
         elif is_text(kind):
             if pa.types.is_dictionary(kind):

@@ -58,7 +58,7 @@ class Result:
         if self._table is not None:
             return iter(self._table.to_batches())
         if self._is_taken:
-            raise Error("batches() has taken the rows and kept none: run the statement again")
+            raise Error("the rows were already consumed by batches(): run the statement again")
         self._is_taken = True
         return batches_of(self._answer)
 
@@ -80,7 +80,7 @@ class Result:
 
     def __repr__(self) -> str:
         is_gone = self._is_taken and self._table is None
-        return "<Result of which batches() gave the rows>" if is_gone else text_of(self.arrow())
+        return "<Result consumed by batches()>" if is_gone else text_of(self.arrow())
 
     def _repr_html_(self) -> str:
         return html_of(self.arrow())

@@ -66,13 +66,13 @@ class DataSource(api.DataSource):  # type: ignore[misc]
     def writer(self, schema: Any, overwrite: bool) -> _Writer:
         """Return a writer for rows with ``schema``. Raises ValueError for overwrite mode or a missing column."""
         if overwrite:
-            raise ValueError('the format dsdb only adds rows: write with mode("append")')
+            raise ValueError('the dsdb format can only append rows: write with mode("append")')
         place, names = _Place(self.options), schema.fieldNames()
         for name in (place.time, *place.tags):
             if name not in names:
                 raise ValueError(
-                    f"there is no column {name!r}; there are {', '.join(map(repr, names))}. "
-                    "Options name the columns: time, else 'time', and tags, such as 'host,region'."
+                    f"there is no column {name!r}; the columns are {', '.join(map(repr, names))}. Select the "
+                    "columns with the options time (default 'time') and tags (such as 'host,region')."
                 )
         return _Writer(place)
 
@@ -82,7 +82,7 @@ class _Place:
 
     def __init__(self, options: Mapping[str, str]) -> None:
         if "path" not in options:
-            raise ValueError('which measurement? Name it: load("cpu"), save("cpu")')
+            raise ValueError('no measurement was specified: pass its name, as in load("cpu") or save("cpu")')
         self._options = dict(options)
         self.name = options["path"]
         self.policy = options.get("policy", "")
@@ -131,7 +131,9 @@ class _Reader(api.DataSourceReader):  # type: ignore[misc]
             policies = {row["name"]: row["default"] for row in client.influxql("SHOW RETENTION POLICIES").rows()}
             policy = self._place.policy or next((name for name, is_default in policies.items() if is_default), "")
             if policy not in policies:
-                raise ValueError(f"there is no retention policy {policy!r}; there are {', '.join(policies)}")
+                raise ValueError(
+                    f"there is no retention policy {policy!r}; the retention policies are {', '.join(policies)}"
+                )
             shards = client.sql(_SHARDS, policy, self._since or _EARLIEST, self._until or _LATEST).rows()
         return [api.InputPartition((shard["shard_id"], shard["http_addrs"])) for shard in shards]
 

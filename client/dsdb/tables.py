@@ -60,7 +60,8 @@ def joined(batches: Sequence[Any]) -> Any:
         return pa.concat_tables(_with_one_type_per_column(batches), promote_options="permissive")
     except pa.ArrowException as error:
         raise Error(
-            f"a column has another type in a part of the answer; batches() gives the parts ({error})"
+            "a column has different types in different parts of the result; use batches() to read the parts "
+            f"separately ({error})"
         ) from error
 
 
@@ -113,8 +114,8 @@ def read_table(data: Any) -> Any:
     if hasattr(data, "__arrow_c_stream__") or hasattr(data, "__arrow_c_array__"):
         return pa.table(data)
     raise TypeError(
-        f"no rows: {type(data).__name__}. Give a data frame of Polars or pandas, an Arrow table, a dictionary, or a "
-        f"list of dictionaries.{' Call collect() first.' if hasattr(data, 'collect') else ''}"
+        f"cannot read rows from {type(data).__name__}. Pass a Polars or pandas data frame, an Arrow table, a "
+        f"dictionary, or a list of dictionaries.{' Call collect() first.' if hasattr(data, 'collect') else ''}"
     )
 
 

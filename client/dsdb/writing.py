@@ -46,13 +46,15 @@ class TableWriter:
         """
         layout.check(table.schema)
         if layout.time is None and len(table) > _series_count(table, layout.tags):
-            raise ValueError("rows with the same tags have no time, so that only the last would stay: say time=…")
+            raise ValueError(
+                "rows with the same tags have no timestamps, so they would overwrite each other: pass time=…"
+            )
         target = "/api/v3/write_lp?" + urlencode({**self._fields, "precision": layout.precision(table.schema)})
         for first, lines in _made_ahead(table, layout):
             self._rows |= {first + row: reason for row, reason in lines.problems.items()}
             self._send(target, lines.texts, first)
         if self._rows or self._parts:
-            raise WriteError(f"not all rows are stored: {self._reasons()}", self._rows)
+            raise WriteError(f"some rows were not stored: {self._reasons()}", self._rows)
 
     def _reasons(self) -> str:
         reasons = [f"row {row}: {reason}" for row, reason in sorted(self._rows.items())]
