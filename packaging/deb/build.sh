@@ -1,12 +1,12 @@
 #!/bin/bash
-# Builds dsdb_VERSION_ARCH.deb with every Python library inside.
+# Builds dsdb_VERSION_ARCH.deb with all Python dependencies bundled.
 #
-# Usage: packaging/deb/build.sh [OUTPUT_DIR]        OUTPUT_DIR is dist/ when not given
+# Usage: packaging/deb/build.sh [OUTPUT_DIR]        OUTPUT_DIR defaults to dist/
 #
-#   PYTHON             interpreter to build for; its minor version is the one the package will need
-#   SOURCE_DATE_EPOCH  time given to every file, in seconds; the time of the last commit when not set
+#   PYTHON             interpreter to build for; the package will require the same minor version
+#   SOURCE_DATE_EPOCH  modification time for all files, in Unix seconds; defaults to the time of the last commit
 #
-# The same sources, libraries and SOURCE_DATE_EPOCH give the same package, byte for byte.
+# The build is reproducible: the same sources, libraries and SOURCE_DATE_EPOCH produce an identical package.
 # Needs dpkg-deb, and pip for PYTHON or in .venv; runs as any user.
 set -euo pipefail
 umask 022
@@ -63,12 +63,12 @@ prune_libraries() (
         pyarrow/libarrow_python*.so.*.*.* pyarrow/libarrow_flight.so* pyarrow/libarrow_python_flight.so* \
         pyarrow/_flight.* pyarrow/flight.py pyarrow/_gcsfs.* \
         pyarrow/_azurefs.* pyarrow/_hdfs.* pyarrow/_pyarrow_cpp_tests.* numpy/f2py numpy/_core/include
-    # These files name paths of this machine, or files that were removed.
+    # These files refer to paths on the build host, or to files that were removed.
     rm -f ./*.dist-info/{RECORD,INSTALLER,REQUESTED,direct_url.json}
     find . -depth -type d -empty -delete
 )
 
-# Builds from a copy, because the build leaves files beside the sources.
+# Builds from a copy, because the build leaves files in the source tree.
 copy_program() {
     local source=$work/source built=$work/built
     mkdir "$source"
@@ -77,17 +77,17 @@ copy_program() {
     "${pip[@]}" --disable-pip-version-check install --quiet --no-compile --no-deps --no-warn-script-location \
         --root-user-action=ignore --target "$built" "$source"
     compgen -G "$built/dsdbd/model/line_protocol/compiled.*.so" >/dev/null ||
-        fail "the reader of line protocol was not built; it needs a C++ compiler and the headers of $PYTHON (g++, python3-dev)"
+        fail "the line protocol parser was not built; it needs a C++ compiler and the headers of $PYTHON (g++, python3-dev)"
     cp -R "$built/dsdbd" "$built/dsdb_cli" "$built/dsdb_tools" "$library"
-    # Bytecode with hashes instead of times: the package must not depend on the time of the build.
+    # Use hash-based bytecode files, because the package must not depend on the build time.
     "$PYTHON" -m compileall -q -j 0 --invalidation-mode unchecked-hash -s "$stage" "$library"
 }
 
-# Every module must find all its imports in the bundle, and every system library on a plain Debian.
+# Checks that all imports resolve within the bundle, and that all system libraries exist on a plain Debian system.
 check_bundle() {
     local missing
     missing=$(find "$library" -name '*.so*' -type f -exec ldd {} + 2>&1 | grep 'not found' || true)
-    [ -z "$missing" ] || fail "the bundle lacks shared libraries: $missing"
+    [ -z "$missing" ] || fail "the bundle is missing shared libraries: $missing"
     "$PYTHON" -ISB - "$library" <<'PYTHON_END'
 import ast, importlib, pathlib, pkgutil, sys, zoneinfo
 sys.path.insert(0, sys.argv[1])
@@ -124,7 +124,7 @@ copy_service_files() {
     wrapper dsdbd dsdbd.main "The DSDB daemon."
     wrapper dsdb dsdb_cli.main "The DSDB shell and administrative commands."
     [ -f "$repository/etc/dsdb.conf.example" ] || fail "etc/dsdb.conf.example is missing"
-    # postinst copies it to /etc/dsdb, where there is none.
+    # postinst copies it to /etc/dsdb if no configuration exists.
     install -D -m 0644 "$repository/etc/dsdb.conf.example" "$stage/usr/share/dsdb/dsdb.conf"
     install -D -m 0644 "$repository/etc/cluster.toml.example" "$stage/usr/share/dsdb/cluster.toml"
     install -d "$stage/etc/dsdb"
@@ -141,7 +141,7 @@ copy_service_files() {
 
 copy_documents() {
     mkdir -p "$doc"
-    # With the pages that it links to, so that an operator has them on the machine.
+    # Include the pages that the README links to, so that operators have the manual on the host.
     cp -R "$repository"/{README,CHANGELOG}.md "$repository/docs" "$doc/"
     "$PYTHON" - "$library" >"$doc/copyright" <<'PYTHON_END'
 import email, pathlib, sys
@@ -180,11 +180,11 @@ check_bundle
 copy_service_files
 copy_documents
 write_control
-# Modes and times must not depend on the user and the time of the build.
+# File modes and timestamps must not depend on the build user or the build time.
 chmod -R u=rwX,go=rX "$stage"
 find "$stage" -exec touch --no-dereference --date="@$SOURCE_DATE_EPOCH" {} +
 mkdir -p "$output"
-# zstd takes two seconds where xz takes a minute, for a quarter more size; every system with this Python can read it.
+# zstd takes two seconds where xz takes a minute, for a 25% larger file. All supported systems can read it.
 dpkg-deb --root-owner-group -Zzstd -z3 --build "$stage" "$work/package.deb" >/dev/null
 mv "$work/package.deb" "$package"
 echo "$package"

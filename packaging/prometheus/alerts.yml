@@ -1,13 +1,14 @@
-# Alerts for DSDB, for rule_files of Prometheus. Scrape all nodes of a cluster as one job, each cluster as its own.
-# critical: points are not taken, not found or in danger now; warning: somebody should look within a day.
-# runbook: the page with what to do, also in /usr/share/doc/dsdb.
+# Prometheus alerting rules for DSDB; add this file to rule_files. Use one scrape job per cluster, with all its nodes.
+# critical: writes are failing, or data is unavailable or at risk. warning: investigate within a day.
+# runbook: the manual page that describes what to do, which is also installed in /usr/share/doc/dsdb.
 groups:
   - name: dsdb
     rules:
       - alert: DSDBNodeDown
-        # Any target that was a DSDB node within a week, whatever its job is called.
-        # Except a node that is paused for maintenance. The remaining nodes report that, because a node can be stopped
-        # before its pause is scraped, or be resumed while it is down. If none does, the node's last report applies.
+        # Applies to any target that was a DSDB node within the last week, regardless of its job name.
+        # Nodes that are paused for maintenance are excluded. The pause is taken from the other nodes' metrics, because
+        # a node can be stopped before its pause is scraped, or be resumed while it is down. If no node reports it, the
+        # node's own last report applies.
         expr: |
           up == 0 and on (job, instance) last_over_time(dsdb_build_info[1w])
             unless on (job, instance) (last_over_time(dsdb_node_info[1w]) and on (job, peer) dsdb_node_paused == 1)
@@ -19,7 +20,7 @@ groups:
           severity: critical
         annotations:
           summary: DSDB node {{ $labels.instance }} is down
-          description: Prometheus gets no answer. Others of the cluster store what the node misses for a limited time.
+          description: Prometheus cannot scrape the node. Its peers queue the writes it misses for a limited time.
           runbook: docs/guides/troubleshoot.md#a-node-does-not-start
 
       - alert: DSDBRestarts
@@ -32,7 +33,7 @@ groups:
           severity: warning
         annotations:
           summary: DSDB node {{ $labels.instance }} restarted {{ $value }} times within an hour
-          description: The log says why it ended each time.
+          description: The daemon log shows the reason for each exit.
           runbook: docs/guides/troubleshoot.md#exit-codes-of-the-daemon
 
       - alert: DSDBNoLeader
@@ -42,7 +43,7 @@ groups:
           severity: critical
         annotations:
           summary: The DSDB cluster {{ $labels.job }} has no leader
-          description: Databases, users and shard groups cannot be made or changed; writes into new time ranges fail.
+          description: Databases, users and shard groups cannot be created or changed; writes to new time ranges fail.
           runbook: docs/guides/troubleshoot.md#no-leader
 
       - alert: DSDBMetadataBehind
@@ -51,8 +52,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: DSDB node {{ $labels.instance }} does not get changes of the metadata
-          description: It has none of the last minutes, so it may refuse writes into new databases. Look at its log.
+          summary: DSDB node {{ $labels.instance }} is not receiving metadata changes
+          description: The node's metadata is minutes behind, so it may reject writes to new databases. Check its log.
           runbook: docs/guides/troubleshoot.md#what-a-check-means
 
       - alert: DSDBWritesFail
@@ -63,12 +64,12 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: DSDB node {{ $labels.instance }} fails {{ $value | humanizePercentage }} of the writes
-          description: These are not mistakes of clients, which should send them again. The answers and the log say why.
+          summary: DSDB node {{ $labels.instance }} is failing {{ $value | humanizePercentage }} of writes
+          description: These are server errors, which clients should retry. The responses and the log show the cause.
           runbook: docs/guides/troubleshoot.md
 
       - alert: DSDBInputLosesPoints
-        # Agents that send to these listeners do not learn of it. What cannot be read is not meant.
+        # Agents are not notified when these listeners lose points. Points that cannot be parsed are not counted.
         expr: |
           sum by (job, instance, input, bind) (
             rate(dsdb_input_lost_packets_total[5m]) or rate(dsdb_input_points_total{outcome="dropped"}[5m])
@@ -77,8 +78,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: DSDB node {{ $labels.instance }} loses points sent to {{ $labels.input }} {{ $labels.bind }}
-          description: They arrive faster than they are stored, or do not fit into the database. The log has an example.
+          summary: DSDB node {{ $labels.instance }} is losing points sent to {{ $labels.input }} {{ $labels.bind }}
+          description: Points arrive faster than they can be stored, or are rejected. The daemon log has an example.
           runbook: docs/guides/troubleshoot.md
 
       - alert: DSDBShardsUnavailable
@@ -87,8 +88,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} shards of the DSDB cluster {{ $labels.job }} have no owner that answers"
-          description: Their points cannot be read. dsdb status names the shards and the nodes that are down.
+          summary: "{{ $value }} shards of the DSDB cluster {{ $labels.job }} have no reachable replica"
+          description: The shards cannot be read. dsdb status lists them and the nodes that are down.
           runbook: docs/guides/troubleshoot.md#what-a-check-means
 
       - alert: DSDBShardsUnderreplicated
@@ -97,7 +98,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} shards of the DSDB cluster {{ $labels.job }} miss a copy"
+          summary: "{{ $value }} shards of the DSDB cluster {{ $labels.job }} are under-replicated"
           description: Another failure may make them unavailable. Start the nodes that are down, or replace them.
           runbook: docs/guides/add-and-replace-nodes.md#replace-a-node-that-is-lost
 
@@ -107,10 +108,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: DSDB node {{ $labels.instance }} can store few more hints for {{ $labels.peer }}
+          summary: DSDB node {{ $labels.instance }} has an almost full hint queue for {{ $labels.peer }}
           description: >-
-            {{ $value | humanizePercentage }} of [hinted-handoff] max-size are used. What does not fit has to be
-            repaired, which takes longer. Bring {{ $labels.peer }} back.
+            {{ $value | humanizePercentage }} of [hinted-handoff] max-size is used. Writes that do not fit are left to
+            anti-entropy repair, which is slower. Bring {{ $labels.peer }} back online.
           runbook: docs/concepts/replication.md#hints
 
       - alert: DSDBHintsExpire
@@ -125,10 +126,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: DSDB node {{ $labels.instance }} has hints that nobody took for long
+          summary: DSDB node {{ $labels.instance }} has old undelivered hints
           description: >-
-            The oldest has reached {{ $value | humanizePercentage }} of [hinted-handoff] max-age, after which it is
-            deleted. Bring its node back or replace it.
+            The oldest hint has reached {{ $value | humanizePercentage }} of [hinted-handoff] max-age, after which it is
+            deleted. Bring the target node back online or replace it.
           runbook: docs/concepts/replication.md#hints
 
       - alert: DSDBDiskFull
@@ -138,11 +139,11 @@ groups:
           severity: critical
         annotations:
           summary: A disk of DSDB node {{ $labels.instance }} is full
-          description: The node refuses points until there is space again. DROP and DELETE still work.
+          description: The node rejects writes until space is freed. DROP and DELETE still work.
           runbook: docs/guides/disks.md#full
 
       - alert: DSDBDiskFillsUp
-        # A disk that is more than half empty has time until the forecast is a better one.
+        # Disks that are more than half empty are ignored, because there is time to wait for a better forecast.
         expr: |
           min by (job, instance) (
             predict_linear(dsdb_disk_free_bytes[6h], 4 * 86400) - dsdb_disk_reserve_bytes
@@ -153,7 +154,7 @@ groups:
           severity: warning
         annotations:
           summary: A disk of DSDB node {{ $labels.instance }} will be full within four days
-          description: So says the trend of the last six hours. Then the node refuses points.
+          description: This is based on the trend of the last six hours. A node with a full disk rejects writes.
           runbook: docs/guides/disks.md#full
 
       - alert: DSDBLoopLag
@@ -162,10 +163,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: DSDB node {{ $labels.instance }} answers late
+          summary: DSDB node {{ $labels.instance }} is responding slowly
           description: >-
-            Its event loop is blocked for {{ $value | humanizeDuration }} at a time: the machine is too small or busy,
-            or a query takes too much.
+            Its event loop is blocked for {{ $value | humanizeDuration }} at a time: the host is undersized or
+            overloaded, or a query is too expensive.
           runbook: docs/guides/slow-queries.md
 
       - alert: DSDBFilesRunOut
@@ -174,8 +175,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: DSDB node {{ $labels.instance }} has {{ $value | humanizePercentage }} of its files open
-          description: Connections count, too. Look for clients that open a connection for each request.
+          summary: DSDB node {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its open file limit
+          description: Connections also count as open files. Look for clients that open a connection for each request.
           runbook: docs/guides/troubleshoot.md
 
       - alert: DSDBClockOff
@@ -184,12 +185,12 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Clocks of the DSDB cluster {{ $labels.job }} are more than a second apart
-          description: dsdb status names the node. Points without a time get that of the node they are sent to.
+          summary: Clocks in the DSDB cluster {{ $labels.job }} are more than a second apart
+          description: dsdb status identifies the node. Points without a timestamp use the receiving node's clock.
           runbook: docs/concepts/background-jobs.md#when-a-clock-is-wrong
 
       - alert: DSDBUnhealthy
-        # All checks without an alert of their own, and without those that are settings to think about.
+        # Covers all checks except those that have a dedicated alert or only give configuration advice.
         expr: |
           max by (job, instance, check) (
             dsdb_health_problems{check!~"authentication|clock|configuration|handoff|leader|network|partition|peers|shards|tls"}
@@ -198,8 +199,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "/health of DSDB node {{ $labels.instance }} warns: {{ $labels.check }}"
-          description: /health and dsdb status have the sentence that says what is wrong.
+          summary: "DSDB node {{ $labels.instance }} has a failing health check: {{ $labels.check }}"
+          description: See /health or dsdb status for a description of the problem.
           runbook: docs/guides/troubleshoot.md#what-a-check-means
 
       - alert: DSDBCertificateEnds
@@ -208,17 +209,17 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The TLS certificate of DSDB node {{ $labels.instance }} ends in {{ $value | humanizeDuration }}
-          description: Renew {{ $labels.path }}, then reload the node. Where that was done, only the reload is missing.
+          summary: The TLS certificate of DSDB node {{ $labels.instance }} expires in {{ $value | humanizeDuration }}
+          description: Renew {{ $labels.path }}, then reload the node. If it is already renewed, only reload the node.
           runbook: docs/guides/security.md#tls
 
       - alert: DSDBBackupLate
-        # For clusters that are backed up every night; silent where dsdb backup was not used within four days.
+        # Intended for clusters with nightly backups. Does not fire if there was no backup in the last four days.
         expr: time() - max by (job) (max_over_time(dsdb_backup_last_success_timestamp_seconds[4d])) > 2 * 86400
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: The last backup of the DSDB cluster {{ $labels.job }} is {{ $value | humanizeDuration }} old
-          description: Look at the output of dsdb backup where it runs.
+          description: Check the output of dsdb backup on the host that runs it.
           runbook: docs/guides/back-up-and-restore.md#when-it-fails

@@ -1,4 +1,4 @@
-# As alerts_test.yml, for alerts that look at days.
+# Like alerts_test.yml, but for alerts that evaluate several days of data.
 rule_files:
   - ../../packaging/prometheus/alerts.yml
 evaluation_interval: 10m
@@ -7,7 +7,7 @@ tests:
   - name: what ends within days
     interval: 5m
     input_series:
-      # 400 GB are free: an hour takes 3.6 GB of one disk, and 0.36 GB of another.
+      # Both disks have 400 GB free. One fills at 3.6 GB per hour, and the other at 0.36 GB per hour.
       - {series: 'dsdb_disk_free_bytes{job="d", instance="a", directory="data"}', values: '400-0.3x120'}
       - {series: 'dsdb_disk_size_bytes{job="d", instance="a", directory="data"}', values: '1000x120'}
       - {series: 'dsdb_disk_reserve_bytes{job="d", instance="a", directory="data"}', values: '50x120'}

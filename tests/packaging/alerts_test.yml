@@ -1,4 +1,4 @@
-# Unit tests of packaging/prometheus/alerts.yml, which promtool runs: what fires each alert, and what fires none.
+# promtool unit tests for packaging/prometheus/alerts.yml: the conditions that do and do not fire each alert.
 rule_files:
   - ../../packaging/prometheus/alerts.yml
 evaluation_interval: 1m
@@ -79,7 +79,7 @@ tests:
             exp_annotations:
               summary: DSDB node a is down
               description: >-
-                Prometheus gets no answer. Others of the cluster store what the node misses for a limited time.
+                Prometheus cannot scrape the node. Its peers queue the writes it misses for a limited time.
               runbook: docs/guides/troubleshoot.md#a-node-does-not-start
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}

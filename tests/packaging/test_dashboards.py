@@ -24,22 +24,22 @@ NOW_S = int(time.time())
 DAYS = 3
 DATABASES = {"home-assistant": "home_assistant", "openhab": "openhab"}
 ZERO = {
-    "Blocked event loops",
-    "Clocks",
+    "Clock skew",
+    "Event loop lag",
     "Failed requests",
     "Failed requests by node",
     "Hints by node",
-    "Hints waiting",
-    "Log: waiting",
+    "Queued hints",
+    "WAL queue: waiting",
     "Memory: cache",
     "Nodes down",
     "Points: dropped",
     "Points: failed",
-    "Refused requests: 401",
-    "Refused requests: 4xx",
-    "Refused requests: 5xx",
-    "Shards that differ",
-    "Size of databases",  # nothing is in files yet
+    "Error responses: 401",
+    "Error responses: 4xx",
+    "Error responses: 5xx",
+    "Inconsistent shards",
+    "Database size",  # nothing is in files yet
 }
 """What may be nothing but zero on two young nodes on which all is well. Anywhere else it is a mistake of the query."""
 

@@ -146,7 +146,7 @@ def test_an_invalid_configuration_stops_no_daemon(node: Node) -> None:
     for verb in ("restart", "try-restart", "force-reload", "configtest"):
         refused = node(verb)
         assert (refused.returncode, node.pid) == (6, first)
-        assert "nothing is restarted, because of the configuration: line 3 has a problem" in refused.stderr
+        assert "not restarting, because the configuration has errors: line 3 has a problem" in refused.stderr
 
 
 def test_reload_signals_the_running_daemon(node: Node) -> None:
@@ -226,7 +226,7 @@ def test_status_is_dead_after_a_kill_and_start_recovers(node: Node) -> None:
     wait_until(lambda: not is_alive(killed), "the daemon is gone")
     status = node("status")
     assert status.returncode == 1
-    assert "ended abnormally" in status.stdout
+    assert "exited abnormally" in status.stdout
     assert node("start").returncode == 0
     assert node("status").returncode == 0
 
@@ -240,7 +240,7 @@ def test_a_daemon_that_dies_is_reported_with_the_end_of_its_output(node: Node) -
     result = node("start")
     assert time.monotonic() - begun < 20
     assert result.returncode == 1
-    assert "the daemon ended while starting" in result.stderr
+    assert "the daemon exited during startup" in result.stderr
     assert "  now\n  the configuration has a problem\n" in result.stderr
     assert "earlier" not in result.stderr
     assert node("status").returncode == 3
@@ -250,7 +250,7 @@ def test_a_starting_daemon_that_does_not_answer_is_not_killed(node: Node) -> Non
     node.write_defaults(DSDB_OPTS="-mode silent", START_TIMEOUT="1")
     result = node("start")
     assert result.returncode == 0
-    assert "not answering after 1 s" in result.stdout
+    assert "not ready after 1 s" in result.stdout
     assert node("status").returncode == 0
 
 

@@ -55,7 +55,7 @@ def test_an_upgrade_restarts_once_and_never_against_the_policy(machine: Host) ->
     machine.run(INSTALL)
     assert service_commands(machine) == []
     machine.run("rm /usr/sbin/policy-rc.d; echo typo >>/etc/dsdb/dsdb.conf")
-    assert "nothing is restarted, because of the configuration" in machine.run(INSTALL)
+    assert "not restarting, because the configuration has errors" in machine.run(INSTALL)
     assert service_commands(machine) == []
     machine.run("sed -i '$d' /etc/dsdb/dsdb.conf")
 
