@@ -47,7 +47,7 @@ def body_bytes_after(data: bytes) -> int | None:
 
 
 def track_requests(server: web.Server) -> None:
-    """Make a server tell each of its connections when it starts to handle a request."""
+    """Make a server mark a connection as busy whenever it starts to handle a request on that connection."""
     make_request = server.request_factory
 
     def begin(message: Any, payload: Any, connection: Any, *others: Any) -> web.BaseRequest:

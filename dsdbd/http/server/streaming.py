@@ -22,7 +22,7 @@ STREAMING = web.RequestKey("streaming", bool)
 
 
 async def start_stream(request: web.Request, response: web.StreamResponse) -> None:
-    """Send the status and the headers. End the response with ``finish_stream``."""
+    """Send the status and headers of a streamed response. Call ``finish_stream`` to complete it."""
     request[STREAMING] = True
     if request.version < HttpVersion11 and request.transport is not None:
         # Otherwise aiohttp honors "Connection: keep-alive", and the client waits forever for the end of the body.
