@@ -52,7 +52,7 @@ def store_families(stats: Mapping[str, float]) -> Iterator[Metric]:
         {"overloaded": stats["overloaded"], "disk_full": stats["disk_full"]},
     )
     yield counter("dsdb_storage_log_syncs_total", "Syncs of the write-ahead log.", stats["groups"])
-    yield gauge("dsdb_storage_log_files", "Files of the write-ahead log.", stats["wal_files"])
+    yield gauge("dsdb_storage_log_files", "Number of write-ahead log files.", stats["wal_files"])
     yield gauge("dsdb_storage_queue_bytes", "Size of the points queued for the write-ahead log.", stats["queue_bytes"])
     yield gauge(
         "dsdb_storage_head_bytes",

@@ -132,4 +132,4 @@ def _raise_unparsable(parsed: Parsed) -> None:
 
 def _more(count: int, shown: tuple[LineError, ...]) -> list[str]:
     left = count - len(shown)
-    return [f"{left} more lines like these (the first {MAX_REPORTED_LINES} are named)"] if left > 0 else []
+    return [f"{left} more lines like these (only the first {MAX_REPORTED_LINES} are shown)"] if left > 0 else []
