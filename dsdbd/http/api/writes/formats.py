@@ -73,7 +73,7 @@ class BodyFormat:
         """Return the write target that the parameters specify. Raises RequestError."""
         return target_of(params)
 
-    def read(self, body: bytes, content_type: str, target: Target, now_ns: int) -> Parsed:  # noqa: ARG002 - for others
+    def read(self, body: bytes, content_type: str, target: Target, now_ns: int) -> Parsed:  # noqa: ARG002 - subclasses
         """Parse the points in a decompressed body, using ``now_ns`` as the default timestamp. Thread-safe.
 
         Raises RequestError if the body as a whole cannot be parsed.
