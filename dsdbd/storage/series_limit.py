@@ -1,4 +1,4 @@
-"""SeriesLimit: counts the distinct series that a store has of each database, and admits new ones up to a limit."""
+"""Enforces the per-database limit on the number of distinct series in a store."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from dsdbd.storage.index.hash_table import STEP, HashTable
 from dsdbd.storage.shard.shard import Shard
 
 _RESERVATION_S = 60.0
-"""A series that was admitted takes up room for this long, unless it is stored. Its write has failed by then."""
+"""An admitted series counts towards the limit for this long. If it is not stored by then, its write has failed."""
 
 
 def _hashes(keys: Iterable[bytes]) -> Int64s:
@@ -22,17 +22,16 @@ def _hashes(keys: Iterable[bytes]) -> Int64s:
 
 
 class _DatabaseSeries:
-    """The series of one database, as 64-bit hashes of their keys.
+    """The series of one database, stored as 64-bit hashes of their keys.
 
     Attributes:
-        stored: The series that the shards have, or had before a delete.
-        reserved: The series that were admitted and are not stored yet, with the time at which that expires.
+        stored: The series that exist in the shards, or existed before a delete.
+        reserved: The series that were admitted but are not stored yet, with the expiry time of each reservation.
         shard_ids: The shards of the database.
-        uncounted: The shards that can have series which are missing from ``stored``.
-        is_stale: Whether ``stored`` can have series that no longer exist.
-        lock: Guards these attributes. The WAL thread takes it, so it is held only briefly.
-        counting: Held while shards are read.
-
+        uncounted: The shards that may contain series that are missing from ``stored``.
+        is_stale: Whether ``stored`` may contain series that no longer exist.
+        lock: Guards these attributes. The WAL thread takes it, so it must be held only briefly.
+        counting: Held while shards are being read.
     """
 
     def __init__(self) -> None:
@@ -45,7 +44,7 @@ class _DatabaseSeries:
         self.counting = threading.Lock()
 
     def add(self, hashes: Int64s) -> None:
-        """Record series that are stored."""
+        """Record the series with these hashes as stored, and release their reservations."""
         with self.lock:
             new = np.unique(hashes[self.stored.find(hashes) < 0])
             if len(new):
@@ -54,7 +53,7 @@ class _DatabaseSeries:
                     self.reserved.pop(value, None)
 
     def admit(self, hashes: Int64s, limit: int, skipped: Bools | None) -> tuple[Bools, Bools]:
-        """Reserve room for new series. Return which series are stored already, and which are rejected."""
+        """Reserve capacity for new series. Return masks of the already stored series and the rejected series."""
         now_s = time.monotonic()
         with self.lock:
             known: Bools = self.stored.find(hashes) >= 0
@@ -80,7 +79,7 @@ class SeriesLimit:
     """
 
     def __init__(self, shard: Callable[[int], Shard | None], after_shard: Callable[[], None]) -> None:
-        """``shard`` finds a shard by ID. ``after_shard`` is called after a shard was read, and can release memory."""
+        """Create the limiter. ``shard`` looks up a shard by ID; ``after_shard`` runs after each shard is counted."""
         self._shard = shard
         self._after_shard = after_shard
         self._lock = threading.Lock()
@@ -90,10 +89,10 @@ class SeriesLimit:
     def admit(
         self, database: str, shard_ids: frozenset[int], keys: Sequence[bytes], limit: int, skipped: Bools | None = None
     ) -> tuple[Bools, Bools]:
-        """Reserve room for new series. Return which series are stored already, and which are rejected.
+        """Reserve capacity for new series. Return masks of the already stored series and the rejected series.
 
-        ``shard_ids``: all shards of the database, without those that were dropped. ``skipped`` marks the keys that need
-        no room. Can read all shards. Raises OSError.
+        ``shard_ids`` lists all of the database's shards that have not been dropped. ``skipped`` marks the keys that
+        need no reservation. This call may read every shard. Raises OSError.
         """
         series, hashes = self._track(database, shard_ids), _hashes(keys)
         with series.lock:
@@ -148,14 +147,14 @@ class SeriesLimit:
                 series.add(_hashes(schema.state.catalog.entry(name).keys(numbers[start : start + STEP])))
 
     def keep_only(self, databases: Iterable[str]) -> None:
-        """Forget all other databases."""
+        """Discard the series counts of all databases that are not in ``databases``."""
         with self._lock:
             self._databases = {name: self._databases[name] for name in databases if name in self._databases}
             kept = set(self._databases.values())
             self._by_shard = {shard_id: one for shard_id, one in self._by_shard.items() if one in kept}
 
     def note_write(self, shard_id: int, points: Sequence[Points]) -> None:
-        """Count the series of a batch that was stored."""
+        """Add the series of a stored batch to the count of its database."""
         series = self._by_shard.get(shard_id)
         if series is not None:
             keys = points.keys if type(points) is Samples else (key for part in points for key in part.series)
@@ -176,5 +175,5 @@ class SeriesLimit:
                 series.is_stale = True
 
     def size_bytes(self) -> int:
-        """Return the memory of the hashes."""
+        """Return the memory used by the series hashes, in bytes."""
         return sum(series.stored.size_bytes for series in list(self._databases.values()))

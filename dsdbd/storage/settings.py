@@ -1,4 +1,4 @@
-"""Settings of the storage engine, and the key of a shard."""
+"""Storage engine settings, and the key that identifies a shard."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ _BUDGET_PARTS = {
     # A value needs about 200 bytes, with its copies and sort keys.
     "portion_values": (Share.COMPACTION, 1 / 400),
     "wal_segment_bytes": (Share.COMPACTION, 1 / 2),
-    # The rest of this share is for the caches of the inputs.
+    # The remainder of this share is reserved for the caches of the input protocols.
     "read_cache_bytes": (Share.CACHES, 0.45),
     "value_cache_bytes": (Share.CACHES, 0.15),
     "measurement_cache_bytes": (Share.CACHES, 0.1),
     "live_catalog_bytes": (Share.CACHES, 0.05),
-    # Each of up to eight query threads holds a few pieces.
+    # Each of up to eight query threads holds a few batches.
     "piece_bytes": (Share.QUERIES, 1 / 24),
 }
 
 
 class ShardKey(msgspec.Struct, frozen=True):
-    """Database, retention policy and id of a shard. Ids are unique in a cluster and never used again."""
+    """The database, retention policy and ID of a shard. IDs are unique within a cluster and never reused."""
 
     database: str
     policy: str
@@ -39,32 +39,36 @@ class ShardKey(msgspec.Struct, frozen=True):
 
 
 class StoreSettings(msgspec.Struct, frozen=True):
-    """Sizes in bytes, times in seconds.
+    """Size limits (in bytes) and intervals (in seconds) of the storage engine.
 
-    ``head_max_bytes``: memory of the rows of one shard above which they are flushed to segments.
-    ``head_total_bytes``: the same for all shards together; the largest are flushed first.
-    ``head_hard_bytes``: memory of unflushed and queued rows above which writes are refused as Overloaded.
-    ``head_shard_hard_bytes``: memory of the rows of one shard above which writes wait, so that its flush fits.
-    ``flush_age_s``: a shard without a write for so long is flushed, which also bounds the replay of a start.
-    ``shared_values``: a measurement with at most so many values in a shard shares its file with others.
-    ``wal_segment_bytes``: a log file is closed when it has grown past this.
-    ``queue_max_bytes``: encoded batches waiting for the log thread.
-    ``group_max_bytes``: encoded batches that share one fdatasync.
-    ``merge_files``: number of neighbouring segments of similar size that are merged into one.
-    ``merge_max_bytes``: decoded size of the segments of one merge, and so of the largest segment.
-    ``merge_memory_bytes``: decoded row groups that one merge keeps in memory.
-    ``merge_bytes_per_s``: decoded bytes that merges of the node write per second.
-    ``full_merge_age_s``: a shard without new rows for this long is merged into few segments.
-    ``reserve_bytes``: free space that points and merges leave on a disk, at most; see dsdbd/system/free_space.py.
-    ``read_cache_bytes``: decoded columns of segments kept in memory, of all shards together.
-    ``series_bytes``: memory of the series index; see ``SeriesMemory``.
-    ``key_cache_bytes``: series keys whose numbers are cached, because they are written often.
-    ``value_cache_bytes``, ``measurement_cache_bytes``: sizes of the ValueCache and the MeasurementCache. The default
-    ValueCache holds about seven million values; a household collects three million in ten years.
-    ``live_catalog_bytes``: the lists of measurements, fields, tag values and series that SHOW reads.
-    ``piece_bytes``: decoded rows that a scan reads from a segment at a time.
-    ``row_group_bytes``: decoded numbers, and decoded strings, of a new row group. A single row may exceed it.
-    ``portion_values``: values of shared segments that a flush, a compaction or a digest processes at a time.
+    Attributes:
+        head_max_bytes: The size of a shard's in-memory rows above which they are flushed.
+        head_total_bytes: The total size of in-memory rows above which the largest shards are flushed.
+        head_hard_bytes: The size of unflushed and queued rows above which writes are rejected with Overloaded.
+        head_shard_hard_bytes: The size of a shard's in-memory rows above which writes wait, so that the flush fits in
+            memory.
+        flush_age_s: The idle time after which a shard is flushed. This also bounds WAL replay at startup.
+        shared_values: A measurement with at most this many values in a shard is stored in a shared segment.
+        wal_segment_bytes: The size at which a WAL file is rotated.
+        queue_max_bytes: The maximum size of the encoded batches queued for the WAL thread.
+        group_max_bytes: The maximum size of the encoded batches that share one fdatasync.
+        merge_files: The number of adjacent, similarly sized segments that are compacted into one.
+        merge_max_bytes: The maximum decoded size of a compaction's inputs, and therefore of a segment.
+        merge_memory_bytes: The maximum size of the decoded row groups that a compaction holds in memory.
+        merge_bytes_per_s: The node's compaction rate limit, in decoded bytes per second.
+        full_merge_age_s: The idle time after which a shard is fully compacted.
+        reserve_bytes: The maximum disk space that writes and compactions leave free (see ``dsdbd.system.free_space``).
+        read_cache_bytes: The size of the store-wide cache of decoded columns.
+        series_bytes: The memory limit of the series index (see ``SeriesMemory``).
+        key_cache_bytes: The size of the cache that maps frequently written series keys to IDs.
+        value_cache_bytes: The size of the ``ValueCache``. The default holds about seven million values; a typical home
+            automation setup collects three million in ten years.
+        measurement_cache_bytes: The size of the ``MeasurementCache``.
+        live_catalog_bytes: The size of the cached measurement, field, tag value and series lists that SHOW reads.
+        piece_bytes: The decoded size of one batch that a scan reads from a segment.
+        row_group_bytes: The limit on a new row group's decoded numeric data, and separately on its strings. A single
+            row may exceed it.
+        portion_values: The number of shared-segment values that a flush, compaction or digest processes at a time.
     """
 
     head_max_bytes: int = 64 << 20
@@ -93,11 +97,11 @@ class StoreSettings(msgspec.Struct, frozen=True):
     portion_values: int = 1 << 20
 
     def within(self, budget: MemoryBudget) -> StoreSettings:
-        """Return these settings with each size reduced to its part of a memory budget, and the index sized by it."""
+        """Return a copy with each size capped at its share of ``budget``, and the series index sized from it."""
         limits = {name: budget.limit_bytes(share, fraction) for name, (share, fraction) in _BUDGET_PARTS.items()}
         return replace(
             self,
-            # Caches give way to the index: an eviction costs time, but a full index rejects points.
+            # The index may also use the caches' share: an eviction only costs time, but a full index rejects points.
             series_bytes=budget.limit_bytes(Share.SERIES) + budget.limit_bytes(Share.CACHES),
             key_cache_bytes=budget.limit_bytes(Share.CACHES, 0.07),
             **{name: min(getattr(self, name), limit) for name, limit in limits.items()},

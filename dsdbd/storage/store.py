@@ -1,4 +1,4 @@
-"""Store: all shards of one node, the write-ahead log in front of them, and the threads that serve both."""
+"""The ``Store``, which owns a node's shards, their write-ahead log (WAL) and the background threads."""
 
 from __future__ import annotations
 
@@ -44,21 +44,21 @@ from dsdbd.system.memory import return_freed_memory
 from dsdbd.system.memory_budget import MemoryBudget, Share
 
 ASIDE_DIR = ".set-aside"
-"""The directory for shards that were set aside, next to the databases. No database has a directory of this name."""
+"""Subdirectory of the data directory for quarantined shards. The name cannot collide with a database directory."""
 _MAX_PROBLEMS = 100
-"""Sentences kept for problems(); the oldest are dropped, they are in the daemon's log as well."""
+"""Maximum number of messages kept for ``problems()``. Older messages remain available in the daemon log."""
 _DISKS = ("data", "wal")
 _MEMORY_PAUSE_S = 0.05
-"""Pause of a replay while heads are flushed."""
+"""Polling interval while WAL replay waits for flushes to free memory."""
 _RETURN_MEMORY_S = 10.0
-"""The memory that was freed within this time is used again without the kernel, as long as writes go on."""
+"""Interval for returning freed memory to the OS. In between, ongoing writes reuse it without system calls."""
 
 
 class Store:
-    """Shards by id. Every method may be called from any thread.
+    """The shards of one node, indexed by shard ID. All methods are thread-safe.
 
-    ``shard_lookups``: a cache for the reader that finds the shards of queries. The store replaces it with an empty one
-    when it adds, removes or unloads a shard.
+    ``shard_lookups`` is a cache for the code that resolves a query's shards. The store resets it whenever a shard is
+    added, removed or unloaded.
     """
 
     def __init__(
@@ -77,16 +77,25 @@ class Store:
         memory: MemoryBudget | None = None,
         accepts_any_type: Callable[[], bool] = lambda: False,
     ) -> None:
-        """No file is touched before ``open``.
+        """Create the store. No file is accessed until ``open`` is called.
 
-        Any thread may call ``on_fatal`` (once, when the WAL failed and the process must stop), ``on_problem`` (with
-        each message of problems()) and ``on_damaged`` (with the ID of a shard that lost rows to a corrupt file).
-        ``late_ns`` says how long after its version a batch may arrive. ``settled`` gives, by shard id, the version up
-        to which all owners have the same writes; tombstones of greater versions are kept. None: there is no other
-        owner. ``disks`` knows the free space of ``data`` and ``wal``; without it the store finds out itself.
-        ``file_format`` gives that of new segments: an earlier one while nodes that read no other may get the files.
-        While ``accepts_any_type`` returns True, a column whose key has another type in its shard is stored under a
-        different key instead of being rejected.
+        The callbacks may be called from any thread.
+
+        Args:
+            data_dir: The directory that holds the shards.
+            wal_dir: The directory that holds the WAL.
+            settings: The size limits and intervals, or None for the defaults.
+            on_fatal: Called once if the WAL fails and the process must exit.
+            on_problem: Called with each new problem message.
+            on_damaged: Called with the ID of a shard that lost rows to a corrupt file.
+            late_ns: Returns how long after its version a batch may still arrive.
+            settled: Maps a shard ID to the version up to which all replicas have the same writes. Newer tombstones are
+                kept. None if there are no other replicas.
+            disks: Tracks the free space of the ``data`` and ``wal`` disks. If None, the store creates a tracker.
+            file_format: Returns the format for new segments, which is an older one while older nodes may receive them.
+            memory: The memory budget to which the store reports its usage.
+            accepts_any_type: If it returns True, a field with a conflicting type is stored under a different key
+                instead of being rejected.
         """
         self._data_dir = data_dir
         self._wal_dir = wal_dir
@@ -134,13 +143,13 @@ class Store:
         )
         self._warmup = Warmup(self.shards, self._cache, data_dir, self.index.memory.has_spare_room)
 
-    # --- start and stop
+    # --- startup and shutdown
 
     def open(self, progress: Callable[[str], None]) -> None:
-        """Find the shards, replay the log, start the threads.
+        """Discover the shards, replay the WAL and start the background threads.
 
-        Raises StorageFull when the directories cannot be created for lack of space, StorageFailed when the disk cannot
-        be read. Damaged files are quarantined and named in problems().
+        Raises StorageFull if there is no space to create the directories, and StorageFailed if the disk cannot be read.
+        Corrupt files are quarantined and reported by ``problems()``.
         """
         self._join_memory_budget()
         try:
@@ -149,7 +158,7 @@ class Store:
             self._disks.refresh()
             self._find_shards()
             progress(f"{len(self._shards)} shards found in {self._data_dir}")
-            # Heads that grow too big during the replay are flushed meanwhile.
+            # Start the flusher first, so that heads that grow too large during replay are flushed.
             self._start_thread("dsdb-flush", self._flusher.run)
             self._start_thread("dsdb-merge", self._compactor.run)
             replayed = replay_log(
@@ -176,7 +185,7 @@ class Store:
         self._start_thread("dsdb-open", self._warmup.run)
         self._start_thread("dsdb-index", self.index.release.run)
         if replayed.rows or replayed.skipped:
-            # The rows may all be in segments by now, then the files they came from can go.
+            # The replayed rows may already be flushed, in which case their WAL files can be removed.
             self._trim_wanted = True
             self._flusher.wake()
 
@@ -198,7 +207,7 @@ class Store:
         return sum(digests.size_bytes() for shard in self.shards() if (digests := shard.state.small_digests))
 
     def _forget_digests(self) -> None:
-        """Evict digests if they occupy much of the caches' share. Repair has to read a shard to compute them again."""
+        """Evict cached digests in excess of the read cache size. Repair must reread a shard to recompute them."""
         excess_bytes = self._digest_bytes() - self._settings.read_cache_bytes
         for shard in self.shards():
             if excess_bytes > 0 and (digests := shard.state.small_digests):
@@ -218,16 +227,16 @@ class Store:
         self._threads.append(thread)
 
     def _wait_for_memory(self) -> None:
-        """Wait until the flusher has caught up; where it fails, the rows stay in memory and in the log."""
+        """Wait until the flusher has caught up. If flushes fail, return and leave the rows in memory and the WAL."""
         self._flusher.measure()
         while self.is_catching_up():
             time.sleep(_MEMORY_PAUSE_S)
 
     def close(self, flush_s: float = 0.0) -> None:
-        """Finish the queued writes and stop the threads; rows in memory stay in the log and are replayed at next open.
+        """Finish the queued writes and stop the threads. Unflushed rows are replayed from the WAL on the next open.
 
-        ``flush_s``: time for flushing them instead, so that the next open finds an empty log. Shards that would take
-        longer are left to the log.
+        ``flush_s`` is a time budget for flushing first, so that the next open has nothing to replay. Shards that do not
+        fit in the budget remain in the WAL.
         """
         self._commits.close()
         self._flusher.stop()
@@ -244,7 +253,7 @@ class Store:
         self._log.close()
 
     def _flush_until(self, deadline_s: float) -> None:
-        """Flush as many shards as there is time for. After a crash the log or the segments have every row."""
+        """Flush as many shards as possible before the deadline. Every row remains in the WAL or in a segment."""
         shards = sorted(self.shards(), key=lambda shard: -shard.head_bytes)
         self._flusher.flush_all(shards, lambda: FlushDeadline(deadline_s), STOP_THREADS)
         try:
@@ -257,7 +266,7 @@ class Store:
     # --- writes
 
     def has_room(self) -> bool:
-        """Return whether the rows in memory leave room for another write."""
+        """Return True if the unflushed rows are within their memory limits, so that another write can be accepted."""
         if not self._heads_fit():
             self._flusher.measure_if_old()
         return self._heads_fit()
@@ -270,19 +279,19 @@ class Store:
         )
 
     def is_catching_up(self) -> bool:
-        """Return whether a write should wait, because there is no room now but flushes are making room."""
+        """Return True if a write should wait because memory is full but flushes are freeing it."""
         return not self.has_room() and not self._flusher.failures
 
     def submit(
         self, key: ShardKey, batch: Batch, encoded: bytes | None = None, *, is_admitted: bool = False
     ) -> Future[None]:
-        """Queue a batch for a shard, which is created when it does not exist; ``encoded``: the batch's bytes, if known.
+        """Queue a batch for writing to a shard, creating the shard if necessary.
 
-        The future is done when the batch is on stable storage and visible to scans. It fails with DiskFull,
-        FieldTypeConflict (nothing was stored) or OutcomeUnknown. Raises Overloaded, ShardUnavailable at once.
+        The future completes when the batch is durable and visible to scans. It fails with DiskFull or FieldTypeConflict
+        if nothing was stored, or with OutcomeUnknown. Overloaded and ShardUnavailable are raised immediately.
 
-        A caller that has checked ``has_room`` passes ``is_admitted``, so that a write to several shards is not rejected
-        because of its own earlier batches.
+        ``encoded`` is the serialized batch, if already available. A caller that has checked ``has_room`` passes
+        ``is_admitted``, so that a write to several shards is not rejected because of its own earlier batches.
         """
         payload = encode_batch(batch) if encoded is None else encoded
         shard = self._shard_for(key)
@@ -309,31 +318,32 @@ class Store:
         return failures
 
     def number_series(self, key: ShardKey, points: Sequence[Points]) -> None:
-        """Number many new series of a shard before ``submit``, so that no other write waits for it.
+        """Assign IDs to a large batch's new series before ``submit``, so that other writes are not delayed.
 
-        That takes a second for some hundred thousand.
+        This takes about a second for a few hundred thousand series.
         """
         number_ahead(points, self._shard_for(key).state.catalog)
 
     def delete(self, key: ShardKey, tombstones: Sequence[Tombstone]) -> None:
-        """Delete points of a shard; on return that is on stable storage and no scan shows them. Blocks.
+        """Delete points from a shard, blocking until the delete is durable and visible to scans.
 
-        Raises Overloaded, DiskFull, ShardUnavailable or OutcomeUnknown; the call may be repeated.
+        Raises Overloaded, DiskFull, ShardUnavailable or OutcomeUnknown. The call is safe to retry.
         """
         self.delete_all([(key, tombstones)])
 
     def delete_all(self, deletes: Sequence[tuple[ShardKey, Sequence[Tombstone]]]) -> None:
-        """Delete points of several shards one after another; their log records share an fdatasync. As ``delete``."""
+        """Delete points from several shards in turn, sharing one fdatasync for their WAL records (see ``delete``)."""
         logged: list[PendingRecord] = []
         try:
             for key, tombstones in deletes:
                 self._delete_in_shard(key, tombstones)
                 self.index.release_if_over_limit()
-                # The shard's file has the tombstones. The record tells a replay from where on fields may change types.
+                # The tombstones are already in the shard's file. This record marks where replay lets field types
+                # change.
                 record = Record(RecordKind.DELETE, key, encode_tombstones(tombstones))
                 logged.append(PendingRecord(record, deleted_from=frozenset(one.measurement for one in tombstones)))
         finally:
-            # Also when a later shard failed: the tombstones of the others are stored.
+            # Submit even if a later shard failed, because the earlier shards have stored their tombstones.
             for pending in logged:
                 self._commits.submit(pending)
             for pending in logged:
@@ -350,7 +360,7 @@ class Store:
             raise ShardUnavailable(f"shard {key.shard_id} cannot delete: {error}; check the disk") from error
 
     def _accept(self, group: Sequence[PendingRecord]) -> list[PendingRecord]:
-        """Check records before they are logged, and fail those that cannot be stored."""
+        """Validate records before they are written to the WAL. Fail the invalid records and return the rest."""
         accepted: list[PendingRecord] = []
         size = sum(len(pending.record.payload) for pending in group if pending.batch is not None)
         refusal = self._disks.refusal(size, *_DISKS) if size else ""
@@ -366,7 +376,7 @@ class Store:
                         self._accepts_any_type()
                         and (local := shard.with_local_keys(pending.batch)) is not pending.batch
                     ):
-                        # The WAL gets the new keys, so that a replay does not depend on the metadata.
+                        # Write the new keys to the WAL, so that replay does not depend on the metadata.
                         pending.batch = local
                         pending.record = Record(RecordKind.WRITE, pending.record.key, encode_batch(local))
                     pending.fields = shard.check_types(pending.batch)
@@ -376,7 +386,7 @@ class Store:
         return accepted
 
     def _apply(self, pending: PendingRecord, wal_sequence: int, wal_end: int) -> None:
-        """Make a logged record visible."""
+        """Apply a record that has been written to the WAL to the in-memory state."""
         key = pending.record.key
         if pending.batch is not None:
             shard = self._shard_for(key)
@@ -421,11 +431,11 @@ class Store:
         return shard
 
     def shard(self, shard_id: int) -> Shard | None:
-        """The shard with this id, if the node has any of its points."""
+        """Return the shard with the given ID, or None if it does not exist on this node."""
         return self._shards.get(shard_id)
 
     def make_replica(self, key: ShardKey, start_ns: int, end_ns: int) -> Replica:
-        """A shard, which is created when it does not exist, as a replica; the times are those of its shard group."""
+        """Return a shard as a ``Replica`` for its shard group's time range, creating the shard if necessary."""
         return Replica(self._shard_for(key), start_ns, end_ns, self._on_new_file)
 
     def _on_new_file(self, shard: Shard) -> None:
@@ -433,35 +443,35 @@ class Store:
         self._compactor.wake(shard)
 
     def shards(self) -> list[Shard]:
-        """Every shard of the node."""
+        """Return a list of all shards on this node."""
         with self._lock:
             return list(self._shards.values())
 
     def retain(self, is_live: Callable[[ShardKey], bool]) -> int:
-        """Remove every shard whose key is not live, files and log records; returns how many.
+        """Remove every shard for which ``is_live`` returns False, and return the number removed.
 
-        The files go first, then a DROP record makes the shard's older log records void, then the shard is forgotten. A
-        crash in between leaves a shard with rows from the log only, which the next call removes. Raises OSError,
-        DiskFull, ShardUnavailable; the call may be repeated.
+        The files are deleted first, then a DROP record invalidates the shard's earlier WAL records, and finally the
+        shard is removed from memory. A crash in between leaves a shard with only WAL rows, which the next call removes.
+        Raises OSError, DiskFull or ShardUnavailable. The call is safe to retry.
         """
         dropped = [shard for shard in self.shards() if not is_live(shard.key)]
-        # All files go before the first record: on a full disk, the records need the space that they free.
+        # Delete all files before writing any record: on a full disk, the records need the freed space.
         for shard in dropped:
             shard.remove_files()
         self._forget(dropped)
         return len(dropped)
 
     def set_aside(self, shards: Sequence[Shard]) -> Path:
-        """Move shards out of the store, into a new data directory below ``ASIDE_DIR``; return that directory.
+        """Quarantine shards by moving them to a new data directory below ``ASIDE_DIR``, and return that directory.
 
-        Rows that are only in the WAL are flushed first, so each shard's directory is complete: segments, tombstones,
-        and the names of its database and retention policy. After a crash, a shard may be back with the rows that the
-        WAL still holds. Raises as ``retain`` does; the call may be repeated.
+        Unflushed rows are flushed first, so each shard's directory is complete: segments, tombstones, and the names of
+        its database and retention policy. After a crash, a shard may reappear with the rows that the WAL still holds.
+        Raises OSError, DiskFull or ShardUnavailable. The call is safe to retry.
         """
         for shard in shards:
             self._flusher.flush(shard)
         names = (time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(at_s)) for at_s in itertools.count(int(time.time())))
-        # One level deeper than ``find_shards`` looks.
+        # This is one level deeper than ``find_shards`` searches.
         place = next(path for name in names if not (path := self._data_dir / ASIDE_DIR / name / "data").exists())
         for shard in shards:
             shard.remove_files(place / shard.directory.relative_to(self._data_dir))
@@ -469,7 +479,7 @@ class Store:
         return place
 
     def _forget(self, shards: Sequence[Shard]) -> None:
-        """Void the WAL records of shards whose directories are gone, and free their memory and WAL files."""
+        """Invalidate the WAL records of shards whose directories were removed, and free their memory and WAL files."""
         for shard in shards:
             remove_empty_parents(shard.directory, self._data_dir)
             pending = PendingRecord(Record(RecordKind.DROP, shard.key, b""))
@@ -479,14 +489,17 @@ class Store:
             self.index.prune_caches(after_drop=True)
             self._flusher.measure()
             self._trim_log()
-            # The newest WAL file may hold most of their rows; the flusher replaces it.
+            # The newest WAL file may hold most of their rows, so have the flusher rotate it.
             self._trim_wanted = True
             self._flusher.wake()
 
     # --- the series index
 
     def indexed_series(self, key: ShardKey, series: Mapping[str, Sequence[bytes]]) -> Bools:
-        """Create a shard if it does not exist, and call ``StoreIndex.prepare_write``."""
+        """Return a mask of the given series that are already indexed, creating the shard if necessary.
+
+        See ``StoreIndex.prepare_write``.
+        """
         return self.index.prepare_write(self._shard_for(key), series)
 
     def _move(self, shard: Shard, catalog: SeriesCatalog) -> None:
@@ -496,10 +509,10 @@ class Store:
     def _forget_lookups(self) -> None:
         self.shard_lookups = {}
 
-    # --- flushes and old log files
+    # --- flushing and WAL truncation
 
     def flush(self, shard_id: int | None = None) -> None:
-        """Write the rows in memory of one shard, or of all, to segments. Raises OSError."""
+        """Flush the in-memory rows of one shard, or of all shards if ``shard_id`` is None. Raises OSError."""
         for shard in self.shards():
             if shard_id is None or shard.shard_id == shard_id:
                 self._flusher.flush(shard)
@@ -507,21 +520,21 @@ class Store:
         self._trim_log()
 
     def _after_flushes(self, shards: int) -> None:
-        """Remove log files and tombstones that are no longer needed; called after each round of the flusher."""
+        """Remove WAL files and tombstones that are no longer needed. Called after each flusher round."""
         if time.monotonic() - self._memory_returned_s > _RETURN_MEMORY_S:
             self._memory_returned_s = time.monotonic()
             return_freed_memory()
-        self._memory.release_if_short()  # even if no request asks for memory
+        self._memory.release_if_short()  # even if no request is allocating memory
         try:
             if shards or self._trim_wanted:
                 self._trim_wanted = False
                 if self._is_recovered and not self._log.fresh and self._is_all_flushed():
-                    # Else a start after a quiet time would replay the newest log file.
+                    # Otherwise, a restart after an idle period would replay the newest WAL file.
                     self._commits.roll_log()
                 self._trim_log()
                 self._trim_failure = ""
             self._tombstone_collector.run_if_due()
-        except Exception as error:  # the flusher must go on
+        except Exception as error:  # the flusher thread must keep running
             self._trim_failure = f"old log files or deletions cannot be removed in {self._wal_dir}: {error}"
 
     def _after_roll(self, failure: Exception | None) -> None:
@@ -532,14 +545,14 @@ class Store:
         self._flusher.wake()
 
     def _is_all_flushed(self) -> bool:
-        """Whether all rows are in segments."""
+        """Return True if no shard has unflushed rows."""
         return all(shard.oldest_wal() is None for shard in self.shards())
 
     def _trim_log(self) -> None:
-        """Delete log files whose records are all in segments, or of removed shards."""
+        """Delete the WAL files whose records have all been flushed or belong to removed shards."""
         if not self._is_recovered:
             return
-        # Read before the heads: a record that is logged and not yet in a head is in this file or a later one.
+        # Read this before the heads: a record that is in the WAL but not yet in a head is in this file or a later one.
         newest = self._log.sequence
         needed = [oldest for shard in self.shards() if (oldest := shard.oldest_wal()) is not None]
         remove_before(self._wal_dir, min([newest, *needed]))
@@ -554,22 +567,22 @@ class Store:
             self._on_problem(problem)
 
     def problems(self) -> list[str]:
-        """Sentences for the operator: quarantined files, a full disk, a failed log."""
+        """Return messages for the operator about problems such as quarantined files, a full disk or a WAL failure."""
         return [*self._problems.current(), *self.log_problems(), *self._failures()]
 
     def log_problems(self) -> list[str]:
-        """Why points cannot be stored now; empty when they can."""
+        """Return the reasons why points cannot currently be stored, or an empty list."""
         return [*self._disks.problems(*_DISKS), *self._log.problems()] if self._is_recovered else []
 
     def _failures(self) -> list[str]:
-        """Why rows or log files stay longer than they should; equal failures of several shards are given once."""
+        """Return the distinct errors of the background tasks: flush, compaction, WAL cleanup and index release."""
         found = [*self._flusher.failures.items(), *self._compactor.failures.items()]
-        # A shard may have been removed while it was flushed.
+        # A shard may have been removed while it was being flushed.
         failures = [*dict.fromkeys(reason for shard_id, reason in found if shard_id in self._shards)]
         return [*failures[:_MAX_PROBLEMS], *filter(None, [self._trim_failure, self.index.release.failure])]
 
     def stats(self) -> dict[str, int]:
-        """Counters since open, and sizes now."""
+        """Return the store's statistics: counters since it was opened, and current sizes."""
         return {
             "writes": self._counts["writes"],
             "rows": self._counts["rows"],

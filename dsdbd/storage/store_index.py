@@ -1,4 +1,4 @@
-"""StoreIndex: the series index of a whole store. It assigns catalogs to shards, and keeps them within their memory."""
+"""The store-wide series index, which assigns catalogs to shards and enforces their memory limit."""
 
 from __future__ import annotations
 
@@ -20,13 +20,12 @@ from dsdbd.storage.shard.shard import Shard
 
 
 class StoreIndex:
-    """The catalogs of all shards. Thread-safe.
+    """Manages the series catalogs of all shards. Thread-safe.
 
     Attributes:
-        memory: The memory of the index.
-        release: Frees series in a thread of the store.
+        memory: Tracks the memory used by the index.
+        release: The background task that frees unused series.
         limit: Counts the series of each database for ``[data] series-limit``.
-
     """
 
     def __init__(
@@ -37,7 +36,7 @@ class StoreIndex:
         move: Callable[[Shard, SeriesCatalog], None],
         cache: MeasurementCache,
     ) -> None:
-        """``shards`` lists the shards, ``find`` finds one by its ID, and ``move`` moves one to another catalog."""
+        """Create the index from callbacks that list shards, look up a shard by ID and move a shard to a catalog."""
         self.memory = SeriesMemory(settings.series_bytes, settings.key_cache_bytes)
         self.release = IndexRelease(self.prune_caches, self.memory, self.move_to_new_catalog)
         self.limit = SeriesLimit(find, self.release_if_over_limit)
@@ -50,10 +49,10 @@ class StoreIndex:
         """The catalog that new shards of each retention policy join."""
 
     def catalog_for(self, key: ShardKey) -> SeriesCatalog:
-        """Return the catalog of a new shard."""
+        """Return the catalog that a new shard should use, creating one if necessary."""
         with self._lock:
             catalog = self._newest.get(_policy_of(key))
-            # A second catalog holds many of the same series again.
+            # A second catalog duplicates many series, so create one only if there is memory to spare.
             if catalog is None or (catalog.is_full and self.memory.has_spare_room()):
                 catalog = self._newest[_policy_of(key)] = SeriesCatalog(self.memory)
             return catalog
@@ -77,26 +76,29 @@ class StoreIndex:
         return shards
 
     def release_if_over_limit(self) -> None:
-        """Release memory now. For work that loads one shard after another; the caller holds no shard lock."""
+        """Release index memory immediately if it exceeds the limit. The caller must not hold a shard lock.
+
+        Call this between shards in operations that load many shards in turn.
+        """
         if self.memory.measure() > self.memory.limit_bytes:
             self.release.run_once()
 
     def must_reload(self, shard_id: int) -> bool:
-        """Return whether a shard was unloaded, so that the memory that its series need is not accounted for."""
+        """Return True if a shard was unloaded and must be reindexed before its series are accounted for."""
         shard = self._find(shard_id) if self.release.releases else None
         return shard is not None and shard.was_moved and not shard.state.is_numbered
 
     def prepare_write(self, shard: Shard, series: Mapping[str, Sequence[bytes]]) -> Bools:
-        """Prepare a shard for a write, and return which of its series the index has already. Blocks.
+        """Prepare a shard for a write, and return a mask of the written series that are already indexed.
 
-        ``series``: the keys by measurement. Raises OSError, Overloaded.
+        ``series`` holds the series keys by measurement. This call blocks. Raises OSError or Overloaded.
         """
         state = shard.state
         if not state.is_numbered and (shard.was_moved or not self.memory.accepts_new_series):
             self.memory.check_room_to_read(shard.shard_id)
             state.number_all_series()
             self.memory.measure()
-        # Even if all points are rejected: the shard that was written before can then be unloaded.
+        # Update this even if all points are rejected, so that the previously written shard can be unloaded.
         shard.written_s = time.monotonic()
         catalogs = {state.catalog}
         if not self.memory.accepts_new_series:

@@ -19,7 +19,7 @@ from dsdbd.storage.segment.column_cache import CachedColumn, ColumnCache
 from dsdbd.storage.segment.format import NANOS, TIME
 
 SPAN_GROUPS = 16
-"""Neighbouring row groups decoded in one call and cached as one array: a scan of them is a view, not a copy."""
+"""Number of consecutive row groups that are decoded and cached as one array, for zero-copy scans."""
 _FEW_RANGES = 32
 """Up to this many row ranges are processed in a Python loop. More ranges use vectorised operations."""
 

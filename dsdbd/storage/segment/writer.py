@@ -292,9 +292,9 @@ def _smallest_encodings(table: Any, types: Mapping[str, FieldType], names: Mappi
 
 
 class _TagDictionary:
-    """One tag of the file's series: a code for each series, and an Arrow array of the values in use.
+    """Dictionary-encoded values of one tag for the series of a segment, limited to the values in use.
 
-    ``is_partial``: whether some series does not have the tag.
+    ``is_partial`` is True if any series lacks the tag.
     """
 
     def __init__(self, tag: TagColumn) -> None:
@@ -303,7 +303,10 @@ class _TagDictionary:
         self._values = StringDictionary.of(tag.values).take(kept)
 
     def array(self, series: Int64s, lengths: Int64s | None = None, *, large: bool = False) -> Any:
-        """The tag of some series, each repeated ``lengths`` times; the dictionary holds only values of these series."""
+        """Return a dictionary array of the tag for the given series, each repeated ``lengths`` times.
+
+        The dictionary contains only the values of those series.
+        """
         places, kept = _used_values(self._codes[series], len(self._values))
         if lengths is not None:
             places = np.repeat(places, lengths)
@@ -313,7 +316,10 @@ class _TagDictionary:
 
 
 def _used_values(codes: Int32s, count: int) -> tuple[Int32s, Int64s]:
-    """Codes (-1: none) that count only the values in use, and the former codes of these; ``count``: of all values."""
+    """Renumber codes to cover only the values in use, and return the new codes and the old code of each value.
+
+    ``count`` is the size of the original dictionary. Code -1 (null) is preserved.
+    """
     used: npt.NDArray[np.bool_] = np.zeros(count + 1, dtype=np.bool_)
     used[codes] = True
     used[-1] = False

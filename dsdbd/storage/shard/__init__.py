@@ -1,14 +1,16 @@
-"""One shard: rows in memory and segments as one, with tombstones.
+"""A shard: its in-memory rows, segments and tombstones.
 
-``Shard`` takes writes and deletes. Its other parts share one ``ShardState``, which has the data and the locks:
+``Shard`` accepts writes and deletes. Its components share a ``ShardState``, which holds the data and the locks:
 
-- ``schema`` answers which measurements, fields, tags and series there are;
-- ``reader`` scans rows;
-- ``flush`` writes rows from memory to segments, ``merge`` merges segments and takes deleted rows out of them;
-- ``file_exchange`` gives segment files to other replicas and adopts theirs.
+- ``schema`` lists the measurements, fields, tags and series, and ``schema_changes`` detects changes to them.
+- ``flush`` and ``shared_flush`` write in-memory rows to segments.
+- ``merge`` compacts segments and purges deleted rows.
+- ``tombstones`` stores the delete markers.
+- ``file_exchange`` exports segment files to other replicas and imports theirs.
 
-``Replica`` is the view of a shard that other nodes have: digests to compare, rows with versions (``snapshot``), files.
-``directory`` is the shard on disk: a directory of segments for each measurement, ``shard.json`` and
-``tombstones.json``. Readers pin the segments they use; a file that was replaced meanwhile is removed when the last
-reader is done.
+Queries read shards through ``dsdbd.storage.reading``. ``Replica`` is the interface for replication: digests, versioned
+rows (``snapshot``) and files.
+
+``directory`` manages the shard on disk: one segment directory per measurement, ``shard.json`` and ``tombstones.json``.
+Readers pin the segments that they use, and a replaced file is deleted when its last reader finishes.
 """

@@ -1,4 +1,4 @@
-"""Directory of a shard on disk: finds its segments at start, writes new ones, quarantines damaged ones."""
+"""A shard's directory on disk: loads segments at startup, writes new segments and quarantines corrupt ones."""
 
 from __future__ import annotations
 
@@ -40,14 +40,14 @@ from dsdbd.system.free_space import reserve_of, space_of
 _File = TypeVar("_File", Segment, SharedSegment)
 SHARD_INFO_FILE = "shard.json"
 SHARED_DIR = escape_name("")
-"""Directory of the shared segments: no measurement has an empty name. In lists of files that name stands for them."""
+"""The directory of the shared segments. It uses the empty measurement name, which also denotes them in file lists."""
 TOMBSTONES_FILE = "tombstones.json"
 _SMALL_FILE_FACTOR = 8
 """A new segment counts as small if the disk has room for this many more of its size."""
 
 
 class ShardInfo(msgspec.Struct):
-    """Content of shard.json: the whole names, which may be cut in the names of the directories."""
+    """The contents of shard.json. It records the full names, because directory names may be truncated."""
 
     format: int
     database: str
@@ -56,7 +56,7 @@ class ShardInfo(msgspec.Struct):
 
 
 def _subdirectories(directory: Path) -> list[str]:
-    """Names of the directories in another one, sorted; none where that is missing."""
+    """Return the sorted names of a directory's subdirectories, or an empty list if it does not exist."""
     try:
         with os.scandir(directory) as entries:
             return sorted(entry.name for entry in entries if entry.is_dir())
@@ -67,11 +67,14 @@ def _subdirectories(directory: Path) -> list[str]:
 def find_shards(
     data_dir: Path, directory_of: Callable[[ShardKey], Path], report: Callable[[str], None]
 ) -> Iterator[tuple[ShardKey, Path]]:
-    """Every shard under ``data_dir``; ``report`` gets a sentence for each that is not served. Raises OSError."""
+    """Yield the key and directory of every shard under ``data_dir``. Raises OSError.
+
+    ``report`` is called with a message for each shard that cannot be served.
+    """
     seen: set[int] = set()
     for directory in sorted(path for path in data_dir.glob("*/*/*") if path.is_dir()):
         if directory.name.endswith(durable_files.TEMPORARY_SUFFIX):
-            # A removal that a crash interrupted.
+            # A crash interrupted the removal of this directory.
             durable_files.remove_tree(directory)
         elif directory.name.isdecimal():
             key = _read_info(directory, report)
@@ -90,7 +93,7 @@ def _read_info(directory: Path, report: Callable[[str], None]) -> ShardKey | Non
     try:
         info = decode_json(path.read_bytes(), ShardInfo)
     except FileNotFoundError:
-        # A crash before the first segment: nothing but empty directories.
+        # Empty directories are normal after a crash before the first segment was written.
         if any(directory.rglob("*.parquet")):
             message = f"shard directory {directory} lacks {SHARD_INFO_FILE}; its points are not served"
             report(FileProblem(message, directory))
@@ -104,9 +107,9 @@ def _read_info(directory: Path, report: Callable[[str], None]) -> ShardKey | Non
 
 
 def remove_empty_parents(directory: Path, root: Path) -> None:
-    """Remove the directories below ``root`` that a removed shard left empty. Raises OSError.
+    """Remove the empty parent directories of a removed shard, up to but excluding ``root``. Raises OSError.
 
-    A segment that is written below one of them at this instant may miss its directory; its flush is tried again.
+    A concurrent flush may lose its directory as a result, in which case the flush is retried.
     """
     for parent in directory.parents:
         if parent == root:
@@ -120,9 +123,10 @@ def remove_empty_parents(directory: Path, root: Path) -> None:
 
 @contextlib.contextmanager
 def removed_on_failure(path: Path) -> Iterator[None]:
-    """Remove a segment file when writing it or adding it to the shard fails, which may be after its rename.
+    """Delete the segment file at ``path`` if the ``with`` block raises, even after the file was renamed.
 
-    Tombstones do not list a file that was never added, so it would bring deleted rows back at a later start.
+    Tombstones do not reference a file that was never added to the shard, so the file would resurrect deleted rows after
+    a restart.
     """
     try:
         yield
@@ -147,11 +151,13 @@ def _open_all(
 
 
 class ShardResources(msgspec.Struct, frozen=True):
-    """Settings, cache and callbacks that all shards of a store share.
+    """The settings, cache and callbacks that all shards of a store share.
 
-    ``on_problem`` gets a sentence for the operator, ``on_damaged`` the id of a shard that has lost rows to a damaged
-    file. ``file_format`` gives that of new segments: an earlier one while nodes that read no other may get the files.
-    ``is_listing`` returns whether a SHOW statement is reading shards.
+    Attributes:
+        on_problem: Called with a message for the operator.
+        on_damaged: Called with the ID of a shard that has lost rows to a corrupt file.
+        file_format: Returns the format for new segments, which is an older one while older nodes may receive them.
+        is_listing: Returns True if a SHOW statement is reading shards.
     """
 
     settings: StoreSettings
@@ -164,9 +170,9 @@ class ShardResources(msgspec.Struct, frozen=True):
 
 
 class ShardDirectory:
-    """Files of one shard under ``path``; ``report`` gets a sentence when one is damaged.
+    """Manages the files of one shard under ``path``.
 
-    ``catalog``: numbers the columns of shared segments.
+    ``report`` is called with a message when a file is corrupt. ``catalog`` assigns the column IDs of shared segments.
     """
 
     def __init__(
@@ -186,7 +192,7 @@ class ShardDirectory:
     # --- segments
 
     def load(self) -> list[Segment]:
-        """Open every segment; damaged files are quarantined. Raises OSError."""
+        """Open every segment, quarantining corrupt files. Raises OSError."""
         segments: list[Segment] = []
         for name in _subdirectories(self.path):
             if name == CORRUPT_DIR:
@@ -196,17 +202,17 @@ class ShardDirectory:
         return segments
 
     def load_shared(self) -> list[SharedSegment]:
-        """Open every shared segment; damaged files are quarantined. Raises OSError."""
+        """Open every shared segment, quarantining corrupt files. Raises OSError."""
         return self._load_files(self.path / SHARED_DIR, self.open_shared, self._open_alone)
 
     def reopen(self, files: Iterable[FileRef], on_damage: Callable[[Path, CorruptData], None]) -> list[Segment]:
-        """Open segments that were open before. Raises OSError."""
+        """Reopen previously loaded segments, calling ``on_damage`` for each corrupt file. Raises OSError."""
         return _open_all(files, self.open, on_damage)
 
     def reopen_shared(
         self, files: Iterable[FileRef], on_damage: Callable[[Path, CorruptData], None]
     ) -> list[SharedSegment]:
-        """Open shared segments that were open before. Raises OSError."""
+        """Reopen previously loaded shared segments, calling ``on_damage`` for each corrupt file. Raises OSError."""
         return _open_all(files, self._open_alone, on_damage)
 
     def _load_files(
@@ -215,9 +221,10 @@ class ShardDirectory:
         open_file: Callable[[Path, int, int], _File],
         open_alone: Callable[[Path, int, int], _File] | None = None,
     ) -> list[_File]:
-        """Segments of one directory, oldest first; removes what a crash left unfinished.
+        """Open the segments in a directory, oldest first, and delete files left over from a crash.
 
-        ``open_alone``: opens a file that replaces no other.
+        If given, ``open_alone`` is a cheaper function for opening a directory's only file, which cannot supersede
+        another.
         """
         try:
             paths = list(directory.iterdir())
@@ -233,7 +240,7 @@ class ShardDirectory:
             open_file = open_alone
         opened = _open_all([FileRef(path, *numbers) for numbers, path in files.items()], open_file, self.quarantine)
         segments = {(segment.low, segment.high): segment for segment in opened}
-        # After a merge the merged files go only once the new one has proved readable.
+        # Delete a compaction's inputs only after its output has been opened successfully.
         for numbers in superseded(segments):
             segment = segments.pop(numbers)
             segment.close()
@@ -241,16 +248,16 @@ class ShardDirectory:
         return [segments[numbers] for numbers in sorted(segments)]
 
     def _report_quarantined(self, directory: Path) -> None:
-        """Report files that were quarantined before this start; they are not new damage."""
+        """Report files that were quarantined earlier, without counting them as new corruption."""
         for problem in quarantined_in(directory, self._key.shard_id):
             self._resources.on_problem(problem)
 
     def file_sizes(self) -> list[int]:
-        """Sizes of the segment files, none of which is opened. Raises OSError."""
+        """Return the sizes of the segment files without opening them. Raises OSError."""
         sizes: list[int] = []
         for path in self.path.glob("*/*.parquet"):
             if parse_segment_name(path.name) is not None:
-                # The shard may just be dropped.
+                # The shard may be dropped concurrently.
                 with contextlib.suppress(FileNotFoundError):
                     sizes.append(path.stat().st_size)
         return sizes
@@ -260,26 +267,30 @@ class ShardDirectory:
         return Segment(path, low, high, self._resources.cache)
 
     def open_shared(self, path: Path, low: int, high: int) -> SharedSegment:
-        """Open a shared segment, which proves readable by that. Raises CorruptData, OSError."""
+        """Open a shared segment and verify that its footer is readable. Raises CorruptData or OSError."""
         segment = self._open_alone(path, low, high)
         segment.group_starts()
         return segment
 
     def _open_alone(self, path: Path, low: int, high: int) -> SharedSegment:
-        """Open a shared segment without its footer, which its first reader needs."""
+        """Open a shared segment, deferring the Parquet footer until the first read."""
         segment = SharedSegment(path, low, high, self._resources.cache)
         segment.number_columns(lambda table: number_columns(table, self._catalog))
         return segment
 
     @property
     def most_shared_values(self) -> int:
-        """With more values a measurement has files of its own; 0 while nodes may get files that know no shared ones."""
+        """The maximum number of values for a measurement to be stored in a shared segment.
+
+        The limit is 0 while nodes that cannot read shared segments may receive the files.
+        """
         return self._resources.settings.shared_values if self._resources.file_format() > FIRST_FORMAT else 0
 
     def write_shared(self, portions: Iterable[ValueTable], low: int, high: int) -> SharedSegment:
-        """Write a shared segment, which replaces those with numbers from ``low``; durable on return.
+        """Durably write a shared segment that supersedes those numbered from ``low``.
 
-        ``portions``: the values in the order of a file. Raises what making these raises, and OSError.
+        ``portions`` must yield the values in file order. Raises OSError, and propagates any exception from
+        ``portions``.
         """
         directory = self.path / SHARED_DIR
         if not directory.is_dir():
@@ -292,7 +303,7 @@ class ShardDirectory:
             return self.open_shared(path, low, high)
 
     def _check_space(self, path: Path) -> None:
-        """Raise OSError if a new file leaves too little space: the WAL still has its rows, and deletes need the rest.
+        """Raise OSError if a new file leaves too little free space, which deletes need. The rows remain in the WAL.
 
         A small file may use more of the reserve. Its rows would otherwise pin WAL files that are full of dropped rows.
         """
@@ -302,7 +313,7 @@ class ShardDirectory:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), str(path))
 
     def open_numbered(self, path: Path, runs: Int64s) -> Segment:
-        """Open a segment file that was just written; ``runs``: series number of each of its runs."""
+        """Open a newly written segment and set the series ID of each run from ``runs``."""
         numbers = parse_segment_name(path.name)
         assert numbers is not None, "the file has the name of a segment"
         segment = self.open(path, *numbers)
@@ -310,16 +321,16 @@ class ShardDirectory:
         return segment
 
     def layout(self, fields: Collection[str]) -> SegmentLayout:
-        """Layout of a new segment; ``fields``: all of the measurement."""
+        """Return the layout for a new segment, given all field keys of its measurement."""
         return SegmentLayout(self._resources.file_format(), fields, self._resources.settings.row_group_bytes)
 
     def write(
         self, directory: Path, order: Int64s, series: SeriesSet, rows: Rows, number: int, fields: Collection[str]
     ) -> Segment:
-        """Write sorted and folded rows as segment ``number``; durable on return. Raises OSError.
+        """Durably write sorted, deduplicated rows as segment ``number``. Raises OSError.
 
-        ``rows.series`` are positions in ``series``, whose series numbers are ``order``. ``fields``: all of the
-        measurement.
+        ``rows.series`` holds positions in ``series``, and ``order`` maps those positions to series IDs. ``fields``
+        lists all field keys of the measurement.
         """
         if not directory.is_dir():
             self.create()
@@ -331,10 +342,10 @@ class ShardDirectory:
             return self.open_numbered(path, order[runs])
 
     def quarantine(self, path: Path, error: CorruptData) -> None:
-        """Move a damaged file to ``corrupt/`` beside it, and report it."""
+        """Move a corrupt file to the adjacent ``corrupt/`` directory and report the problem."""
         kept = path.parent / CORRUPT_DIR / path.name
         try:
-            # First: the log may still hold rows of the file, so the next start must replay all of it.
+            # Do this first: the WAL may still hold rows of the file, so the next startup must replay it in full.
             remove_checkpoint(self.path)
             durable_files.make_dirs(kept.parent)
             path.rename(kept)
@@ -350,9 +361,9 @@ class ShardDirectory:
     # --- tombstones and shard.json
 
     def load_tombstones(self) -> tuple[Tombstone, ...]:
-        """Read the shard's tombstones; raises OSError.
+        """Read the shard's tombstones. Raises OSError.
 
-        A damaged file is quarantined, and deleted rows may show again.
+        A corrupt tombstone file is quarantined, in which case deleted rows may reappear.
         """
         path = self.path / TOMBSTONES_FILE
         try:
@@ -366,14 +377,14 @@ class ShardDirectory:
             return ()
 
     def store_tombstones(self, tombstones: Sequence[Tombstone]) -> None:
-        """Replace the file of tombstones; a crash leaves the old one or the new one. Raises OSError."""
+        """Atomically replace the tombstone file. Raises OSError."""
         self.create()
         durable_files.write_atomic(self.path / TOMBSTONES_FILE, encode_tombstones(tombstones))
 
     def append_tombstones(self, tombstones: Sequence[Tombstone]) -> None:
-        """Add tombstones to the file, which exists; durable on return. Raises OSError.
+        """Durably append tombstones to the existing tombstone file. Raises OSError.
 
-        After that, ``store_tombstones`` must be next: a part of a line may be left.
+        A failure may leave a partial line, so the next write after a failure must use ``store_tombstones``.
         """
         with (self.path / TOMBSTONES_FILE).open("ab") as file:
             file.write(b"\n" + encode_tombstones(tombstones) + b"\n")
@@ -381,7 +392,7 @@ class ShardDirectory:
             os.fsync(file.fileno())
 
     def create(self) -> None:
-        """Create the directory and its shard.json, where they are missing. Raises OSError."""
+        """Create the shard directory and its shard.json if they do not exist. Raises OSError."""
         durable_files.make_dirs(self.path)
         path = self.path / SHARD_INFO_FILE
         if not path.exists():

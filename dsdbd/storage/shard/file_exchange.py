@@ -1,4 +1,4 @@
-"""Gives segment files of a shard to other replicas and backups, and takes files that others wrote."""
+"""Exports a shard's segment files to other replicas and backups, and imports files written elsewhere."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ _File = TypeVar("_File")
 
 
 class PinnedFile(NamedTuple):
-    """A segment file that stays unchanged and in its place; ``sums``: where they are known.
+    """A segment file that will not be changed or deleted while it is pinned.
 
-    ``measurement``: empty for a shared segment.
+    ``measurement`` is empty for a shared segment. ``sums`` holds the file's digests, if known.
     """
 
     measurement: str
@@ -50,14 +50,14 @@ class PinnedFiles(NamedTuple):
 
 
 class FileExchange:
-    """Segment files of one shard, going out and coming in; every method may be called from any thread."""
+    """Exports and imports the segment files of one shard. All methods are thread-safe."""
 
     def __init__(self, current_state: Callable[[], ShardState]) -> None:
         self._current_state = current_state
 
     @contextlib.contextmanager
     def _locked_state(self) -> Iterator[ShardState]:
-        """Yield the current state, loaded and with the lock of its files. Raises ShardUnavailable, OSError."""
+        """Yield the current, loaded shard state while holding ``files_lock``. Raises ShardUnavailable or OSError."""
         with self._current_state().files_lock:
             state = self._current_state()
             state.load(is_required=True)
@@ -67,10 +67,10 @@ class FileExchange:
 
     @contextlib.contextmanager
     def pinned_files(self) -> Iterator[PinnedFiles]:
-        """Every segment file, kept from removal until the end of the block; rows in memory are not in them.
+        """Yield all segment files, pinned for the duration of the ``with`` block. Raises OSError.
 
-        Only when the whole shard is removed the files go earlier: reading then raises FileNotFoundError. Raises
-        OSError.
+        In-memory rows are not included. If the whole shard is removed, the files are deleted regardless, and reading
+        them raises FileNotFoundError.
         """
         state = self._current_state()
         state.load()
@@ -89,20 +89,23 @@ class FileExchange:
             )
             state.pin(segments)
         try:
-            # Read after the segments, so that every tombstone which hides rows of them is there.
+            # Read the tombstones after the segments, so that every tombstone that applies to them is included.
             yield PinnedFiles(files, state.tombstones.without_files())
         finally:
             state.unpin(segments)
 
     def adopt(self, measurement: str, path: Path, ranges: TimeRanges, sums: FileSums | None = None) -> None:
-        """Make a segment file that another replica wrote one of this shard; ``path`` is on the same file system.
+        """Move a segment file written by another replica into this shard.
 
-        Its rows count as if they had been written here: by their versions, less what tombstones hide. The file is moved
-        and durable on return. Raises CorruptData when it is damaged or not of this measurement, ShardUnavailable when
-        the shard was removed, OSError; then it lies where it was. A crash leaves it there or in the shard.
+        ``path`` must be on the same file system as the shard. The rows are treated like local rows: versions resolve
+        conflicts and tombstones apply. The move is durable on return, and after a crash the file is either at ``path``
+        or in the shard.
 
-        ``ranges``: of the digests that replicas compare; that of the file is known from then on. All of the file is
-        read once for this, unless ``sums`` has it: these are of a file of the same bytes, which the caller has checked.
+        The file's row digest is cached for the time ranges ``ranges``. Computing it reads the whole file, unless the
+        caller passes ``sums`` and has verified that they belong to an identical file.
+
+        Raises CorruptData if the file is corrupt or belongs to another measurement, ShardUnavailable if the shard was
+        removed, or OSError. After an error, the file remains at ``path``.
         """
         if not measurement:
             self._adopt_shared(path)
@@ -115,17 +118,17 @@ class FileExchange:
             with contextlib.closing(Segment(path, number, number)) as arrived:
                 erased = state.tombstones.erased.get(measurement)
                 if erased is not None and arrived.newest_version() < erased:
-                    # All of its rows are deleted; its field types must not count either.
+                    # All rows of the file are deleted, so its field types must not be registered either.
                     path.unlink(missing_ok=True)
                     return
-                # Before the file is there: a crash in between leaves the number of a missing file, which a start drops.
+                # Do this before the move: a crash in between only leaves a stale file number, which startup drops.
                 state.tombstones.add_file(arrived)
             state.directory.create()
             durable_files.make_dirs(known.directory)
             _sync(path)
             segment = self._move_in(path, known.directory / segment_name(number, number), number, state.directory.open)
             with state.lock:
-                # Another object when the measurement was deleted meanwhile.
+                # Look it up again: a concurrent delete may have replaced the measurement object.
                 known = state.measurement(measurement)
                 known.add(segment)
                 state.is_numbered = False
@@ -135,7 +138,7 @@ class FileExchange:
                 state.mark_changed(known)
 
     def _adopt_shared(self, path: Path) -> None:
-        """As ``adopt`` for a shared segment; all of it is read once."""
+        """Verify a shared segment by reading it in full, and move it into this shard (see ``adopt``)."""
         with self._locked_state() as state:
             with contextlib.closing(SharedSegment(path, 0, 0)) as arrived:
                 arrived.number_columns(lambda table: number_columns(table, state.catalog))
@@ -160,16 +163,17 @@ class FileExchange:
             durable_files.fsync_dir(target.parent)
             return open_file(target, number, number)
         except BaseException:
-            # A file that the shard does not know would bring deleted rows back at the next start.
+            # A file that the shard does not track would resurrect deleted rows after a restart.
             with contextlib.suppress(OSError):
                 target.rename(path)
             raise
 
 
 def _check_file(path: Path, measurement: str, ranges: TimeRanges, sums: FileSums | None) -> BlockSums | None:
-    """Read a segment file, only its footer and runs where its sums are known; returns the digest of its rows.
+    """Verify a segment file and return its row digest. Raises CorruptData or OSError.
 
-    None where only the series index can tell the keys of the series. Raises CorruptData, OSError.
+    If ``sums`` is given, only the footer and run table are read. Returns None if the series keys cannot be determined
+    without the series index.
     """
     with contextlib.closing(Segment(path, 0, 0)) as segment:
         if segment.measurement != measurement:
@@ -177,7 +181,7 @@ def _check_file(path: Path, measurement: str, ranges: TimeRanges, sums: FileSums
         tags = segment.read_tags()
         if sums is not None:
             return BlockSums((ranges, ()), sums.grid, sums.file_digest)
-        # The bytes first: damage that happens in between shows when the rows are read.
+        # Hash the file first, so that corruption occurring in between is detected when the rows are read.
         file_digest = digest_of_file(path)
         runs = len(segment.run_starts)
         hashes = hashes_of_columns(measurement, tags, runs)

@@ -1,4 +1,4 @@
-"""Writes the rows of a shard in memory to segments."""
+"""Flushes the in-memory rows of a shard to segments."""
 
 from __future__ import annotations
 
@@ -16,22 +16,21 @@ from dsdbd.storage.shard.state import ShardState
 from dsdbd.storage.wal.checkpoint import store_checkpoint
 
 _NO_MERGE = 0
-"""Rows just sorted stay in many blocks, because the file merges all of them at once."""
+"""Disables block merging while sorting for a flush, because writing the segment merges all blocks anyway."""
 
 
 class HeadFlusher:
-    """Writes the head of one shard to segments."""
+    """Flushes the head (in-memory rows) of one shard to segments."""
 
     def __init__(self, state: ShardState) -> None:
         self._state = state
         self._shared = SharedFlusher(state)
 
     def flush(self, is_stopped: Callable[[int], bool]) -> int:
-        """Write the rows in memory to segments; returns how many were written. Raises OSError.
+        """Flush the in-memory rows and return the number of segments written. Raises OSError.
 
-        A crash anywhere leaves the log, whose records are replayed and meet the same rows in the segments. So does
-        stopping early: ``is_stopped`` is asked before each measurement, given how many are left, for there may be
-        thousands.
+        ``is_stopped`` is called before each measurement with the number of measurements remaining, and can abort the
+        flush. After an abort or a crash, the WAL is replayed, and rows that were already flushed are deduplicated.
         """
         written, state = 0, self._state
         with state.files_lock:
@@ -66,14 +65,14 @@ class HeadFlusher:
         return written
 
     def _flush_tables(self, head: Head, name: str) -> None:
-        """Write all rows of a measurement to a file of its own."""
+        """Flush the in-memory rows of a measurement to a dedicated segment."""
         state = self._state
         with state.lock:
             measurement = state.measurement(name)
             tables = head.tables(name, measurement.series)
         for table in tables:
             table.sort_new_rows(state.lock, state.add_head_bytes, _NO_MERGE)
-        # The files of a measurement that has grown hold all of its rows, for those who read them from outside.
+        # Include the rows from shared segments, so that external readers find all rows in the measurement's files.
         before = self._shared.blocks_to_move(name)
         with state.lock:
             types = dict(measurement.types)
@@ -87,7 +86,7 @@ class HeadFlusher:
             segment = state.directory.write(measurement.directory, order, series, rows, number, types)
         sums = None if segment is None else sums_of_new_file(measurement, blocks, segment, order, rows)
         with state.lock:
-            # Readers see the rows in the head or in the segment, never in neither.
+            # Swap under the lock, so that readers always see the rows in either the head or the segment.
             if segment is not None:
                 measurement.segments.append(segment)
                 if sums is not None:

@@ -1,7 +1,7 @@
-"""What the successive states of one shard share.
+"""State that is shared by the successive ``ShardState`` generations of one shard.
 
-Series numbers are never reused within a catalog. To release series, a shard therefore replaces its ``ShardState`` with
-one that has the same files and a new catalog. The previous state is *retired*: it never changes a file again, and it
+Series IDs are never reused within a catalog. To release series, a shard therefore replaces its ``ShardState`` with one
+that has the same files and a new catalog. The previous state is *retired*: it never changes a file again, and it
 remains a consistent snapshot for the queries that still use it.
 """
 
@@ -26,10 +26,10 @@ class FileRef(NamedTuple):
 
 
 class ShardContents(NamedTuple):
-    """Everything that a new state needs from its predecessor. It contains no series numbers.
+    """The files and tombstones that a new shard state inherits from its predecessor. Contains no series IDs.
 
-    The new state cannot list the directory instead, because that also holds replaced files that are still being read,
-    and files that are being received. ``next_numbers``: the next unused file number of each measurement.
+    The new state cannot list the directory instead, because that also holds replaced files that are still being read
+    and files that are being received. ``next_numbers`` holds the next unused file number of each measurement.
     """
 
     segments: Sequence[FileRef]
@@ -38,15 +38,16 @@ class ShardContents(NamedTuple):
     tombstones: tuple[Tombstone, ...]
 
     def without(self, path: Path) -> ShardContents:
-        """Return the contents without one file."""
+        """Return a copy of the contents without the file at ``path``."""
         segments, shared = ([file for file in files if file.path != path] for files in (self.segments, self.shared))
         return self._replace(segments=segments, shared=shared)
 
 
 class Generations:
-    """The locks that serialize changes to the files of a shard, and the files that retired states can still read.
+    """Holds the locks that serialize changes to a shard's files, and protects files that retired states may read.
 
-    A state is replaced only while ``merge_lock`` and ``files_lock`` are both held. ``dropped``: the shard was removed.
+    A state is replaced only while both ``merge_lock`` and ``files_lock`` are held. ``dropped`` is True once the shard
+    has been removed.
     """
 
     def __init__(self) -> None:
@@ -58,12 +59,12 @@ class Generations:
         self._replaced: list[Path] = []
 
     def protect(self, retired: object, contents: ShardContents) -> None:
-        """Keep files on disk until a retired state is garbage."""
+        """Keep the files in ``contents`` on disk until the ``retired`` state is garbage collected."""
         with self._lock:
             self._protected[retired] = frozenset(file.path for file in (*contents.segments, *contents.shared))
 
     def remove(self, paths: Iterable[Path] = ()) -> None:
-        """Remove files that were replaced, and those from earlier calls, unless a retired state can still read them."""
+        """Delete replaced files, deferring to a later call any file that a retired state may still read."""
         with self._lock:
             replaced, self._replaced = [*self._replaced, *paths], []
             for path in replaced:

@@ -1,4 +1,4 @@
-"""Merges segments of a shard, and rewrites segments that have deleted rows."""
+"""Compacts the segments of a shard and purges deleted rows from them."""
 
 from __future__ import annotations
 
@@ -28,19 +28,17 @@ from dsdbd.storage.shard.state import ShardState
 
 
 class SegmentMerger:
-    """Replaces segments of one shard by fewer, or by one without deleted rows, while others read and write.
-
-    The shard must be loaded.
-    """
+    """Compacts and purges the segments of a loaded shard, concurrently with reads and writes."""
 
     def __init__(self, state: ShardState) -> None:
         self._state = state
         self._shared = SharedFlusher(state)
 
     def merge(self, throttle: Throttle = UNTHROTTLED, *, full: bool = False) -> int:
-        """Merge neighbouring segments of similar size, or all that fit in one when ``full``; returns how many merges.
+        """Compact adjacent segments of similar size and return the number of compactions.
 
-        Raises OSError, CorruptData, CompactionStopped.
+        If ``full`` is True, compact all segments that fit in one file. Raises OSError, CorruptData or
+        CompactionStopped.
         """
         state, merges = self._state, 0
         throttle = self._until_dropped(throttle)
@@ -61,10 +59,10 @@ class SegmentMerger:
             return self._shared.take_in()
 
     def purge(self, horizon: int, throttle: Throttle = UNTHROTTLED) -> int:
-        """Rewrite segments without the rows that tombstones of versions below ``horizon`` hide; returns how many.
+        """Rewrite segments to drop the rows deleted by tombstones older than ``horizon``, and return the count.
 
-        The new file gets a new number, because readers may still have the old one. Raises OSError, CorruptData,
-        CompactionStopped.
+        A rewritten file gets a new number, because readers may still be using the old file. Raises OSError, CorruptData
+        or CompactionStopped.
         """
         state, purged = self._state, 0
         throttle = self._until_dropped(throttle)
@@ -93,7 +91,7 @@ class SegmentMerger:
         return len(segments) > 1 and self._rewrite(name, segments, throttle)
 
     def _rewrite(self, name: str, segments: Sequence[Segment], throttle: Throttle) -> bool:
-        """Replace neighbouring segments by one; whether that was done, or one of them was found damaged."""
+        """Compact adjacent segments into one. Return True on success, or if a corrupt input was quarantined."""
         state = self._state
         with state.lock:
             measurement = state.measurement(name)
@@ -105,7 +103,7 @@ class SegmentMerger:
                 return False
             state.pin(segments)
         with state.files_lock, state.lock:
-            # Tombstones from here on list the new file: after a crash it may lie beside those that it replaces.
+            # New tombstones must list the output file from now on: after a crash, it may coexist with its inputs.
             numbers = (segments[0].low, segments[-1].high) if len(segments) > 1 else (measurement.take_number(),) * 2
             state.tombstones.merge_output = (name, numbers)
             applied = state.tombstones.all
@@ -139,7 +137,7 @@ class SegmentMerger:
         numbers: tuple[int, int],
         throttle: Throttle,
     ) -> Segment | None:
-        """Write the merged segment under the given file numbers; None when no row is left."""
+        """Write the compacted segment with the given file numbers. Return None if no rows remain."""
         state = self._state
         every = np.unique(np.concatenate([segment.runs().series for segment in segments]))
         order, ranks, series, masks = state.segment_series(measurement, name, every)
@@ -160,10 +158,10 @@ class SegmentMerger:
         sums: BlockSums | None,
         applied: Sequence[Tombstone],
     ) -> bool:
-        """Serve the merged segment instead of the others; after a crash in between the next load removes these.
+        """Replace the input segments with the compacted segment. Return False if the result was discarded.
 
-        ``sums``: of the merged one, where they are known. ``applied``: the tombstones at the begin of the merge. Raises
-        OSError.
+        If a crash interrupts this, the next load removes the inputs. ``sums`` holds the new segment's digests, if
+        known, and ``applied`` holds the tombstones at the start of the compaction. Raises OSError.
         """
         state = self._state
         with state.files_lock:
@@ -177,7 +175,7 @@ class SegmentMerger:
 
     def _swap(self, measurement: Measurement, segments: Sequence[Segment], merged: Segment | None) -> bool:
         if self._state.dropped or not all(segment in measurement.segments for segment in segments):
-            # The shard was removed, or one of the segments was quarantined or deleted: the merge is void.
+            # The shard was removed, or an input was quarantined or deleted, so discard the result.
             if merged is not None:
                 merged.close()
                 merged.path.unlink(missing_ok=True)
@@ -185,7 +183,7 @@ class SegmentMerger:
         at = measurement.segments.index(segments[0])
         measurement.segments[at : at + len(segments)] = []
         if merged is not None:
-            # Segments are in the order of their numbers, which that of a merge takes from those it is made of.
+            # Keep segments ordered by number. A compacted segment inherits the number range of its inputs.
             measurement.segments.append(merged)
             measurement.segments.sort(key=lambda segment: segment.low)
         self._state.discard(segments)

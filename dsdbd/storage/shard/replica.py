@@ -1,4 +1,4 @@
-"""A shard as one of several replicas: digests to compare, rows and files to exchange, tombstones."""
+"""The replication interface of a shard: digests, row export and comparison, file transfer and tombstones."""
 
 from __future__ import annotations
 
@@ -28,14 +28,13 @@ from dsdbd.storage.shard.shard import Shard
 from dsdbd.storage.shard.snapshot import find_series, open_snapshot
 
 _MANY = 32
-"""For so many measurements the values of all small ones are read together."""
+"""Minimum number of requested measurements for computing the digests of all small measurements in one pass."""
 
 
 class Replica:
-    """A shard and the times of its shard group, ``start_ns`` to ``end_ns`` (exclusive).
+    """A shard viewed as a replica, with the half-open time range ``start_ns`` to ``end_ns`` of its shard group.
 
-    ``on_new_file`` is called with the shard when it has adopted a file. Every method may be called from any thread, and
-    blocks.
+    ``on_new_file`` is called with the shard after a file has been imported. All methods are thread-safe and blocking.
     """
 
     def __init__(
@@ -59,12 +58,17 @@ class Replica:
         since: int | None = None,
         coordinator: int = 0,
     ) -> dict[str, Grid]:
-        """Grids by measurement, of all measurements (None) or of some; those without any row are left out.
+        """Return the digest grid of each measurement that has matching, non-deleted rows.
 
-        Rows within inclusive times count, of versions lower than ``below`` (None: of any), less what is deleted. Two
-        replicas with equal grids hold the same values. With ``since``, ``below`` does not count: rows of that version
-        and newer ones, for which files of older rows are not read; with ``coordinator`` only those that the node of
-        that number gave (0: any). Raises OSError.
+        Two replicas with equal grids hold the same values. Raises OSError.
+
+        Args:
+            measurements: The measurements to digest, or None for all.
+            min_ns: The inclusive start of the time range.
+            max_ns: The inclusive end of the time range.
+            below: If set, include only rows with a lower version. Ignored if ``since`` is set.
+            since: If set, include only rows with at least this version. Files with only older rows are not read.
+            coordinator: If nonzero and ``since`` is set, include only rows written through the node with this ID.
         """
         grids = {}
         names = self.measurements() if measurements is None else measurements
@@ -82,7 +86,7 @@ class Replica:
         return grids
 
     def measurements(self) -> list[str]:
-        """Every measurement of which the shard may hold rows."""
+        """Return the names of all measurements that may have rows in the shard."""
         state = self.shard.state
         state.load()
         with state.lock:
@@ -91,7 +95,7 @@ class Replica:
     def _small_digests(
         self, min_ns: int, max_ns: int, below: int | None, since: int | None, coordinator: int
     ) -> SmallDigests:
-        """Digests of the small measurements; remembered where all of their values count."""
+        """Return the digests of the small measurements, caching them if the filters excluded no value."""
         state = self.shard.state
         known, changes = state.small_digests, state.changes
         if known is not None:
@@ -137,7 +141,7 @@ class Replica:
         )
 
     def _cached_digest(self, name: str) -> tuple[CachedDigest | None, int]:
-        """The last digest of all rows of a measurement, and its count of changes now."""
+        """Return a measurement's cached digest, if any, and its current change counter."""
         state = self.shard.state
         with state.lock:
             measurement = state.find(name)
@@ -151,9 +155,9 @@ class Replica:
         work: Callable[[MeasurementSnapshot], Grid | None],
         below: int | None = None,
     ) -> Grid | None:
-        """The result of ``work``, which is repeated without each file that turns out to be damaged.
+        """Run ``work`` on a measurement snapshot, quarantining corrupt files and retrying without them.
 
-        ``below``: it needs no row of that version or a newer one.
+        If ``below`` is set, the snapshot may omit rows with that version or higher.
         """
         state = self.shard.state
         while not state.dropped:
@@ -182,10 +186,10 @@ class Replica:
         since: int | None = None,
         coordinator: int = 0,
     ) -> Iterator[Points]:
-        """Rows with their versions, in pieces of about a megabyte: those of some cells of the grid, or of all.
+        """Yield a measurement's rows with their versions, in batches of about 1 MiB.
 
-        Restricted as for ``digests``. Raises OSError, and ShardUnavailable when a file turns out to be damaged; the
-        next export goes without that file.
+        ``cells`` restricts the export to those digest grid cells, and the other filters work as in ``digests``. Raises
+        OSError. Raises ShardUnavailable if a file is corrupt; the file is quarantined, so a retry succeeds without it.
         """
         chosen = ExportFilter(self._ranges, cells, below, since, coordinator)
         low, high = max(min_ns, chosen.min_ns), min(max_ns, chosen.max_ns)
@@ -207,7 +211,10 @@ class Replica:
                 ) from error
 
     def has_rows_outside(self) -> bool:
-        """Return True if the shard has a row outside the time range of its shard group. Raises as ``export`` does."""
+        """Return True if the shard has a row outside the time range of its shard group.
+
+        Raises OSError or ShardUnavailable.
+        """
         before = [(MIN_NS, self.start_ns - 1)] if self.start_ns > MIN_NS else []
         after = [(self.end_ns, MAX_NS)] if self.end_ns < MAX_NS else []
         return any(
@@ -218,10 +225,10 @@ class Replica:
         )
 
     def missing(self, points: Points) -> Points | None:
-        """Those of another replica's rows that have a value which this shard is missing; None when it has all.
+        """Return the rows from another replica that contain a value this shard is missing, or None if there are none.
 
-        A value is missing when the shard has none of its version or a greater one and no tombstone hides it. Of
-        different values of one version all replicas take the same. Raises OSError, ShardUnavailable.
+        A value is missing if the shard has no value with the same or a higher version and no tombstone deletes it. If
+        two values have the same version, all replicas choose the same one. Raises OSError or ShardUnavailable.
         """
         versions = points.versions
         assert versions is not None, "rows of another replica have versions"
@@ -249,7 +256,7 @@ class Replica:
             return ~deleted_points(points, versions, series, (), tombstones)
         scan = snapshot.scan
         numbers = find_series(snapshot.measurement, points.series)
-        # A series that came after the snapshot has no rows in it.
+        # A series that was added after the snapshot has no rows in it.
         numbers[numbers >= len(scan.series)] = -1
         series = numbers[points.series_index]
         diff = RowDiff(points, versions, series)
@@ -260,26 +267,27 @@ class Replica:
         return diff.missing() & ~deleted_points(points, versions, series, snapshot.deletions, tombstones)
 
     def tombstones(self) -> tuple[Tombstone, ...]:
-        """The shard's tombstones, without numbers of files, as another replica may compare them. Raises OSError."""
+        """Return the shard's tombstones without local file numbers, for comparison with replicas. Raises OSError."""
         return self.shard.tombstones()
 
     # --- files
 
     @contextlib.contextmanager
     def files(self) -> Iterator[PinnedFiles]:
-        """All rows that were acknowledged before the call as segment files, which stay until the end of the block.
+        """Flush the shard and yield its segment files, pinned for the duration of the ``with`` block.
 
-        Raises OSError; a file that vanishes meanwhile means that the shard was removed.
+        The files contain every row acknowledged before the call. If a file disappears, the shard was removed. Raises
+        OSError.
         """
         self.shard.flush()
         with self.shard.files.pinned_files() as pinned:
             yield pinned
 
     def adopt(self, measurement: str, path: Path, sums: FileSums | None = None) -> None:
-        """Make a complete segment file, under a temporary name below the shard's directory, one of this shard.
+        """Durably import a complete segment file from a temporary path below the shard's directory.
 
-        ``sums``: those that another replica knows of it, where the file has the bytes they are of; all of it is read
-        otherwise. Durable on return. Raises CorruptData, ShardUnavailable, OSError: then nothing has changed.
+        ``sums`` holds the sender's digests, and may be passed only if the file matches them; otherwise the whole file
+        is read. Raises CorruptData, ShardUnavailable or OSError, in which case the shard is unchanged.
         """
         self.shard.files.adopt(measurement, path, self._ranges, sums)
         self._on_new_file(self.shard)

@@ -1,4 +1,4 @@
-"""Schema of a shard: fields, tag keys, series and times of each measurement, found without reading rows."""
+"""Determines a shard's measurements and their fields, tag keys, series and time ranges from metadata."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ _ids = itertools.count(1)
 
 
 class ShardSchema:
-    """Finds the schema of one shard; every method may be called from any thread and may raise OSError.
+    """Provides the schema of one shard. All methods are thread-safe and may raise OSError.
 
-    After a delete, rows must be read to find the series and fields that still have values. That is done once for each
-    segment and each block in memory, until the tombstones change.
+    After a delete, rows must be read to find the series and fields that still have values. The result is cached for
+    each segment and in-memory block until the tombstones change.
 
     ``id`` is unique in the process, even if a shard is unloaded, or removed and created again.
     """
@@ -46,7 +46,7 @@ class ShardSchema:
         self._names: tuple[int, frozenset[str]] | None = None
 
     def measurements(self) -> frozenset[str]:
-        """Names of measurements that have a series here."""
+        """Return the names of the measurements that have at least one series in this shard."""
         state, known = self.state, self._names
         state.load()
         if known is not None and known[0] == state.changes:
@@ -60,9 +60,9 @@ class ShardSchema:
         return names
 
     def series_of_values(self) -> tuple[Int64s, set[str]]:
-        """Series of measurements that have nothing but values, and the names of the others.
+        """Return the series of the measurements stored only in value tables, and the names of all other measurements.
 
-        A series is a ``column_numbers`` of the numbers of its measurement and of its own.
+        Each series is a (measurement ID, series ID) pair packed by ``column_numbers``.
         """
         state, fields = self.state, self.state.catalog.fields
         with state.lock:
@@ -72,14 +72,14 @@ class ShardSchema:
         return series[~np.isin(fields_of(series), numbers)] if numbers else series, others
 
     def count_series(self) -> int:
-        """Number of the series of all measurements."""
+        """Return the total number of series in all measurements of the shard."""
         series, others = self.series_of_values()
         with self.state.lock:
             found = [self.state.find(name) for name in others]
         return len(series) + sum(one.series.count for one in found if one is not None)
 
     def summary(self, name: str) -> MeasurementSummary:
-        """Fields, tag keys and extent of a measurement. Raises WouldBlock inside ``nonblocking``."""
+        """Return a measurement's fields, tag keys and extent. May raise WouldBlock in a ``nonblocking`` context."""
         state, shared = self.state, self.only_shared(name)
         if shared is not None:
             return summary_of_shared(name, state.catalog, [shared])
@@ -102,7 +102,7 @@ class ShardSchema:
         return MeasurementSummary(fields, measurement.index.tag_keys(np.flatnonzero(series)), _extents(parts))
 
     def only_shared(self, name: str) -> Sequence[SharedSegment] | None:
-        """The shared segments, where a measurement has rows in no other place; None where it may. Raises WouldBlock."""
+        """Return the shared segments if only they can hold the measurement's rows, or None. Raises WouldBlock."""
         state = self.state
         if not state.loaded:
             check_may_read()
@@ -116,13 +116,13 @@ class ShardSchema:
     # --- series with rows that are not deleted
 
     def live_series(self, name: str) -> Bools:
-        """By series number whether the shard has a row that is not deleted; it has none of series beyond the end."""
+        """Return a mask of the series IDs that have a non-deleted row. IDs beyond the mask's length have none."""
         return self.live_contents(name)[0]
 
     def indexed_series(self, name: str) -> tuple[Bools, list[Segment]]:
-        """Return ``live_series`` without the segments whose series are not in the index yet, and those segments.
+        """Return the mask of live series that are already indexed, and the segments that are not indexed yet.
 
-        The caller must unpin the segments.
+        The returned segments are pinned, and the caller must unpin them.
         """
         state = self.state
         with state.lock:
@@ -134,7 +134,7 @@ class ShardSchema:
         return self.live_series(name), []
 
     def live_contents(self, name: str) -> tuple[Bools, Mapping[str, FieldType]]:
-        """Return the mask of ``live_series``, and the fields that have a value which is not deleted."""
+        """Return the mask of live series (see ``live_series``) and the fields that have a non-deleted value."""
         state = self.state
         while not state.dropped:
             state.number_series(name)

@@ -1,4 +1,4 @@
-"""SchemaChanges: finds the measurements whose series or fields may have changed in a shard."""
+"""Detects the measurements of a shard whose series or fields may have changed."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _MEASUREMENT_COST = 20
 
 
 class _HeadSchema(msgspec.Struct):
-    """The columns of a head's values, and the numbers of series and fields of its measurements with dense rows."""
+    """A head's last seen schema: its value columns, and the series and field counts of its dense measurements."""
 
     columns: Int64s
     sizes: dict[str, tuple[int, int]]
@@ -72,7 +72,7 @@ class SchemaChanges:
         for number in written.tolist():
             name = numbers.measurement_name(number)
             measurement = state.made.get(name)
-            # After a delete, any write can bring a series or a field back.
+            # After a delete, any write can re-create a series or a field.
             if measurement.deleted_from if measurement is not None else name in state.tombstones.measurements:
                 grown.append(number)
             elif name in head.dense and seen.sizes.get(name) != (size := self._size(name)):

@@ -1,4 +1,4 @@
-"""Shard: one shard of this node, put together from its parts. Takes writes and deletes itself."""
+"""The ``Shard`` class, which handles writes and deletes and ties together the components of a local shard."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ from dsdbd.system import durable_files
 
 
 class ShardSizes(NamedTuple):
-    """How much a shard has. ``has_deleted``: some of the series may have no row any more."""
+    """Size statistics of a shard. If ``has_deleted`` is True, ``series`` may include series without rows."""
 
     files: int
     file_bytes: int
@@ -48,11 +48,11 @@ class ShardSizes(NamedTuple):
 
 
 class Shard:
-    """Points of one shard; every method may be called from any thread.
+    """The points of one shard. All methods are thread-safe.
 
-    ``state`` is shared by the parts, and ``schema`` lists its measurements, fields and series. ``move_to`` replaces
-    both, so an operation reads them only once, and an operation that changes files reads them after taking its lock.
-    Queries read shards through ``ShardSet``.
+    ``state`` is shared by the shard's components, and ``schema`` lists its measurements, fields and series. ``move_to``
+    replaces both, so an operation must read them only once, and an operation that changes files must read them after
+    taking its lock. Queries read shards through ``ShardSet``.
     """
 
     def __init__(
@@ -63,9 +63,10 @@ class Shard:
         log_id: str = "",
         catalog: SeriesCatalog | None = None,
     ) -> None:
-        """Nothing is read before it is needed.
+        """Create the shard object. Files are loaded lazily.
 
-        ``log_id``: of the log that holds the shard's new rows. ``catalog``: shared by shards that are read together.
+        ``log_id`` identifies the WAL that holds the shard's new rows. Shards that are read together must share a
+        ``catalog``.
         """
         self.key = key
         self.shard_id = key.shard_id
@@ -75,32 +76,32 @@ class Shard:
         self.written_s = -math.inf
         """The monotonic time of the last write, including one that was rejected because the series index is full."""
         self.deletes = 0
-        """The number of deletes since the start."""
+        """The number of deletes since startup."""
         self.was_moved = False
-        """Whether ``move_to`` has unloaded the shard since the start."""
+        """Whether ``move_to`` has unloaded the shard since startup."""
         self.writes = self.points = 0
-        """Batches and points stored since the start."""
+        """The number of batches and points stored since startup."""
         self._sizes: tuple[object, ShardSizes] | None = None
         self._compared_below = 0
-        """The greatest version up to which replicas were compared; guarded by the lock of the state."""
+        """The highest version limit used in a replica comparison. Guarded by the state's lock."""
         self._newer_changes = 0
-        """How many of the changes only brought rows that were not older."""
+        """The number of changes that only added rows with versions of at least ``_compared_below``."""
 
     def load(self) -> None:
-        """Read the footers of the segments, once. Damaged files are quarantined. Raises OSError."""
+        """Load the segment footers if they are not loaded yet, quarantining corrupt files. Raises OSError."""
         if not self.state.loaded:
             with self.state.files_lock:
                 self.state.load(is_required=True)
 
     @property
     def files(self) -> FileExchange:
-        """The exchange of segment files with other replicas."""
+        """The interface for exporting and importing the shard's segment files."""
         return FileExchange(lambda: self.state)
 
     # --- the series index
 
     def move_to(self, catalog: SeriesCatalog, inserting: threading.Lock, on_moved: Callable[[], None]) -> None:
-        """Flush and unload the shard, and number its series in another catalog from now on. Raises OSError.
+        """Flush and unload the shard, and switch it to another series catalog. Raises OSError.
 
         Does nothing while the shard is being compacted.
 
@@ -108,7 +109,6 @@ class Shard:
             catalog: The new catalog.
             inserting: A lock that excludes ``check_types`` and ``insert``.
             on_moved: Called before any row can change in the new state.
-
         """
         merge_lock = self.state.merge_lock
         if not merge_lock.acquire(blocking=False):
@@ -156,9 +156,9 @@ class Shard:
         return structs.replace(batch, points=tuple(tables))
 
     def check_types(self, batch: Batch) -> Int64s | None:
-        """Raise FieldTypeConflict when a field has another type here; fields seen first get theirs fixed.
+        """Register the types of a batch's new fields, and raise FieldTypeConflict if a field's type differs.
 
-        Returns the numbers of the fields of samples, for ``insert``.
+        For a batch of samples, returns the field IDs to pass to ``insert``; otherwise returns None.
         """
         state = self.state
         with state.lock:
@@ -175,10 +175,10 @@ class Shard:
     def insert(
         self, batch: Batch, wal_sequence: int, now_s: float, wal_end: int = 0, fields: Int64s | None = None
     ) -> None:
-        """Make the rows of a logged batch visible.
+        """Insert a batch that has been written to the WAL, making its rows visible to queries.
 
-        ``wal_sequence``: number of the log file that holds it; ``wal_end``: offset there, before which no later record
-        begins. ``fields``: what ``check_types`` returned.
+        ``wal_sequence`` is the number of the WAL file that holds the batch, and ``wal_end`` is an offset in that file
+        before which no later record starts. ``fields`` is the result of ``check_types``.
         """
         state = self.state
         with state.lock:
@@ -193,7 +193,7 @@ class Shard:
                 self._newer_changes += state.changes - before
 
     def _add(self, batch: Batch, head: Head, fields: Int64s | None) -> None:
-        """Add the rows of a batch to the head; needs the lock."""
+        """Add the rows of a batch to the head. The caller must hold the state's lock."""
         state = self.state
         if type(batch.points) is Samples and batch.version >= state.tombstones.newest_erased:
             if fields is None:
@@ -212,26 +212,26 @@ class Shard:
                 state.mark_changed(measurement)
 
     def oldest_wal(self) -> int | None:
-        """Number of the oldest log file that holds rows which are not in segments; None when all are."""
+        """Return the number of the oldest WAL file with unflushed rows of this shard, or None if all are flushed."""
         state = self.state
         with state.lock:
             return min((head.oldest_wal for head in state.heads()), default=None)
 
     def memory_times_s(self) -> tuple[float, float] | None:
-        """Monotonic times of the first and of the last write that is in memory; None without any."""
+        """Return the monotonic times of the first and last unflushed write, or None if there are none."""
         state = self.state
         with state.lock:
             heads = state.heads()
             return (min(head.since_s for head in heads), max(head.written_s for head in heads)) if heads else None
 
     def checkpoint(self) -> Position | None:
-        """Position in the log before which all records are in segments, None where that is unknown; ``load`` first."""
+        """Return the WAL position before which all records are flushed, or None if unknown. Call ``load`` first."""
         return None if self.state.damages else load_checkpoint(self.directory, self.state.log_id)
 
     # --- deletes
 
     def delete(self, *tombstones: Tombstone) -> None:
-        """Delete the rows that tombstones hide, durably; their ``files`` are found here. Raises OSError, Overloaded."""
+        """Durably apply tombstones, determining the files that they affect. Raises OSError or Overloaded."""
         with self.state.files_lock:
             state = self.state
             state.load(is_required=True)
@@ -248,11 +248,11 @@ class Shard:
             self.deletes += 1
 
     def forget_deleted_series(self, measurements: Iterable[str]) -> None:
-        """Forget series and field types of measurements deleted as a whole; only for the thread that inserts."""
+        """Clear the series and field types of fully deleted measurements. Only the inserting thread may call this."""
         self.state.forget_deleted_series(measurements)
 
     def tombstones(self) -> tuple[Tombstone, ...]:
-        """The tombstones, without the numbers of this node's files. Raises OSError."""
+        """Return the shard's tombstones without local file numbers. Raises OSError."""
         state = self.state
         if not state.knows_tombstones:
             state.load()
@@ -260,14 +260,15 @@ class Shard:
 
     @property
     def tombstone_count(self) -> int:
-        """Number of tombstones, 0 before the shard is loaded."""
+        """The number of tombstones, or 0 if the shard has never been loaded."""
         return len(self.state.tombstones.all)
 
     def expire_tombstones(self, horizon: int) -> int:
-        """Drop tombstones that no row can meet any more; returns how many are left. Raises OSError.
+        """Remove tombstones that can no longer match any row, and return the number remaining. Raises OSError.
 
-        ``horizon``: no batch of a lower version can still arrive, from the log or from another node. The tombstones of
-        a measurement stay while its directory has a segment file that the shard does not know: they do not list it.
+        ``horizon`` is the version below which no batch can still arrive from the WAL or from another node. A
+        measurement's tombstones are kept while its directory contains a segment file that the shard does not track,
+        because they do not list that file.
         """
         with self.state.files_lock:
             state = self.state
@@ -282,7 +283,8 @@ class Shard:
                     files = set() if measurement is None else {(one.low, one.high) for one in measurement.segments}
                     shared = {SHARED_NUMBERS} if state.is_in_shared_segment(name) else set()
                 if measurement is not None and measurement.directory.is_dir():
-                    # A removed file must not come back after a power cut, when its tombstones are gone.
+                    # Sync first, so that a deleted file cannot reappear after a power failure once its tombstones are
+                    # gone.
                     durable_files.fsync_dir(measurement.directory)
                     if not _file_numbers(measurement.directory) <= files:
                         continue
@@ -292,14 +294,14 @@ class Shard:
     # --- files
 
     def flush(self, is_stopped: Callable[[int], bool] = lambda _: False) -> int:
-        """Write the rows in memory to segments; see ``HeadFlusher.flush``. Raises OSError."""
+        """Flush the in-memory rows to segments; see ``HeadFlusher.flush``. Raises OSError."""
         if self.oldest_wal() is None:
             return 0
         with self._changing_files(self.state.files_lock) as state:
             return HeadFlusher(state).flush(is_stopped)
 
     def merge(self, throttle: Throttle = UNTHROTTLED, *, full: bool = False) -> int:
-        """Merge segments; see ``SegmentMerger.merge``. Raises OSError, CorruptData, CompactionStopped."""
+        """Compact segments; see ``SegmentMerger.merge``. Raises OSError, CorruptData or CompactionStopped."""
         with self._changing_files(self.state.merge_lock) as state:
             return SegmentMerger(state).merge(throttle, full=full) if self._load_if(False) else 0
 
@@ -310,9 +312,10 @@ class Shard:
             return SegmentMerger(state).purge(horizon, throttle) if self._load_if(is_due) else 0
 
     def _load_if(self, is_due: bool) -> bool:
-        """Load the shard for background work, and return whether it is loaded. The caller keeps the state current.
+        """Load the shard for background work if appropriate, and return True if it is loaded.
 
-        A shard that was unloaded is only loaded again if the work ``is_due`` and the series index has room.
+        A shard that was unloaded is reloaded only if the work ``is_due`` and the series index has capacity. The caller
+        must hold a lock that prevents the state from being replaced.
         """
         state = self.state
         if not state.knows_tombstones:
@@ -334,7 +337,7 @@ class Shard:
                 state.update_meter()
 
     def newest_segment_s(self) -> float:
-        """Unix time of the newest segment, infinity while there is none or rows are in memory."""
+        """Return the Unix time of the newest segment, or infinity if there are no segments or any unflushed rows."""
         state = self.state
         with state.lock:
             if state.heads():
@@ -342,7 +345,7 @@ class Shard:
             return max((one.modified_s for one in state.files()), default=math.inf)
 
     def remove_files(self, move_to: Path | None = None) -> None:
-        """Delete the shard's directory, or move it to ``move_to``; nothing is written to it afterwards.
+        """Delete the shard's directory, or move it to ``move_to``, and prevent further writes to it.
 
         Raises OSError.
         """
@@ -354,7 +357,7 @@ class Shard:
                 durable_files.fsync_dir(self.directory.parent)
             self.state.generations.dropped = True
             durable_files.remove_tree(self.directory)
-        # The disk has its space back only when no reader keeps them open.
+        # Disk space is freed only after all open handles to the files are closed.
         for segment in self.state.files():
             segment.close()
 
@@ -367,16 +370,16 @@ class Shard:
 
     @property
     def head_bytes(self) -> int:
-        """Memory of the rows that are not in segments."""
+        """The memory used by unflushed rows, in bytes."""
         return self.state.head_bytes
 
     @property
     def changes(self) -> int:
-        """Grows with each change of the shard's rows, not when rows are only flushed or merged."""
+        """A counter that increases whenever the shard's rows change. Flushes and compactions do not count."""
         return self.state.changes
 
     def changes_below(self, version: int) -> int:
-        """As ``changes``, but it need not grow when rows of that version and newer ones come; 0 stands for all rows."""
+        """Return a change counter that may ignore writes with ``version`` or higher. Version 0 counts all changes."""
         state = self.state
         with state.lock:
             if not version:
@@ -386,17 +389,17 @@ class Shard:
 
     @property
     def damages(self) -> int:
-        """Grows with each damaged file, before any reader continues without it."""
+        """The number of corrupt files found. It is incremented before any reader continues without the file."""
         return self.state.damages
 
     def has_quarantined_files(self) -> bool:
-        """Return True if the directory holds corrupt segments, which no replica can have read. Raises OSError."""
+        """Return True if the shard has quarantined segments, which replicas cannot have read. Raises OSError."""
         return any(self.directory.glob(f"*/{CORRUPT_DIR}/*"))
 
     def sizes(self) -> ShardSizes:
-        """Sizes now, which are added up again only after a change.
+        """Return the shard's size statistics, which are cached until the shard changes.
 
-        Files that were not opened yet stay so: their series do not count. Raises OSError.
+        An unloaded shard is not loaded for this, so its series are not counted. Raises OSError.
         """
         schema, known = self.schema, self._sizes
         state = schema.state
@@ -420,7 +423,7 @@ def _file_numbers(directory: Path) -> set[tuple[int, int]]:
 
 
 def _unserved_files(state: ShardState, name: str) -> set[tuple[int, int]]:
-    """Return the numbers of a measurement's files that are on disk but not in use; needs the lock of the files."""
+    """Return the numbers of a measurement's files that are on disk but not in use. Requires ``files_lock``."""
     with state.lock:
         measurement = state.made.get(name)
         served = set() if measurement is None else {(one.low, one.high) for one in measurement.segments}
@@ -430,5 +433,5 @@ def _unserved_files(state: ShardState, name: str) -> set[tuple[int, int]]:
 
 
 def _may_have_older_rows(batch: Batch) -> bool:
-    """Whether rows may have lower versions than their batch, as those that one replica gives to another."""
+    """Return True if rows may have lower versions than their batch, as rows sent by another replica can."""
     return type(batch.points) is not Samples and any(points.versions is not None for points in batch.points)

@@ -1,4 +1,4 @@
-"""Writes values of small measurements to shared segments, and merges these."""
+"""Flushes the values of small measurements to shared segments, and compacts shared segments."""
 
 from __future__ import annotations
 
@@ -22,33 +22,40 @@ from dsdbd.storage.shard.state import ShardState
 from dsdbd.system import durable_files
 
 _LARGE = 8 << 20
-"""Values that are merged at most, but for the sake of deletions: until then no other file of the shard is written."""
+"""Maximum number of values in a shared-segment compaction, except for purges.
+
+It blocks the shard's other file writes.
+"""
 _MANY = 16_384
-"""To write more values at once is quicker with a row for all of its fields than with one for each value."""
+"""A measurement with more values in one flush gets a dedicated segment, whose wide layout is faster to write."""
 _MANY_COLUMNS = 1_000
-"""A file of its own has a column for each field and tag key. For more tag keys, or fields of a few rows, that takes
-many times as long as a shared file, which has a row for each value and names each series."""
+"""A measurement with more tag keys than this, or with more fields and only a few rows, remains in a shared segment.
+
+A dedicated segment needs a column for each, which is many times slower to write.
+"""
 _FEW_ROWS = 32
 _LONG_STRING_BYTES = 256
 _MAX_LONG_STRINGS = 64
 """Shared segments and their caches are sized by value counts, so that more long strings need a dedicated file."""
 _KEY_COPIES, _KEY_OVERHEAD_BYTES = 4, 200
-"""Writing a shared segment holds about this many copies of each series key, and this much besides."""
+"""Writing a shared segment needs about this many copies of each series key, plus this overhead per series."""
 _MIN_SERIES_TO_MOVE = 64
-"""A measurement with fewer series does not get its own files to save memory: an open file would need more."""
+"""A measurement with fewer series is not moved to a dedicated file to save memory, because an open file uses more."""
 
 
 class SharedFlusher:
-    """Writes the shared segments of one shard; needs the lock of the shard's files."""
+    """Writes the shared segments of one shard. The caller must hold the shard's ``files_lock``."""
 
     def __init__(self, state: ShardState) -> None:
         self._state = state
         self._portion_values = state.settings.portion_values
 
     def with_own_files(self, head: Head) -> list[str]:
-        """Measurements of a head whose rows go to files of their own: those that have some, or many values.
+        """Return the measurements of a head that should be flushed to dedicated segments.
 
-        Not those with thousands of tag keys or rarely used fields. One small measurement alone gets a file of its own.
+        These are the measurements that already have dedicated segments or have many values, except those with thousands
+        of tag keys or sparse fields. A single small measurement also gets a dedicated segment if no shared segment
+        exists.
         """
         state, numbers = self._state, self._state.catalog.fields
         most = state.directory.most_shared_values
@@ -83,9 +90,9 @@ class SharedFlusher:
             return [name for name in large if not most or not self._is_sparse(head, name)]
 
     def _with_too_many_keys(self, shared: Int64s, movable: Int64s) -> list[int]:
-        """Return measurements that need their own files, so that the series keys of a shared file fit in memory.
+        """Return the measurements to move to dedicated files so that a shared file's series keys fit in memory.
 
-        Other files store tags in columns, without keys. The arguments and the result are measurement numbers.
+        Dedicated files store tags in columns and need no keys. The arguments and the result are measurement IDs.
         """
         catalog, sizes = self._state.catalog, {}
         for number in shared.tolist():
@@ -110,9 +117,10 @@ class SharedFlusher:
         return has_short_columns or len(series.tags) > _MANY_COLUMNS or is_sparse(rows, fields, values)
 
     def blocks_to_move(self, name: str) -> list[MemoryBlock]:
-        """Rows in shared segments of a measurement that gets a file of its own, which is to hold all of its rows.
+        """Return a measurement's rows from shared segments, to be included in its new dedicated segment.
 
-        Large segments are not written again for that, so that their rows are there twice, and are moved only once.
+        A large shared segment is not rewritten after the move, so its rows exist twice. They are copied only into the
+        measurement's first dedicated segment.
         """
         has_own = bool(self._state.measurement(name).segments)
         _, found = self._state.read_shared(
@@ -121,9 +129,9 @@ class SharedFlusher:
         return [block for blocks in found for block in blocks]
 
     def flush(self, head: Head, moved: Sequence[str]) -> None:
-        """Write what is left of a head to one shared segment. Raises OSError.
+        """Flush the remaining rows of a head to one shared segment. Raises OSError.
 
-        ``moved``: measurements that have all their rows in files of their own now.
+        ``moved`` lists the measurements whose rows are now entirely in dedicated segments.
         """
         state = self._state
         with state.lock:
@@ -133,16 +141,16 @@ class SharedFlusher:
         self._write(self._files_to_merge(len(values), fields), values, fields)
 
     def take_in(self) -> int:
-        """Move rows of small measurements with files of their own to a shared segment; returns their bytes.
+        """Move a batch of small measurements from dedicated files to a shared segment, and return the bytes moved.
 
-        Such files come from versions without shared segments. Each call moves a portion. Raises OSError.
+        Such files were written by versions without shared segments. Raises OSError.
         """
         names, values = self._small_files()
         if len(names) < 2 and not (names and self._state.shared):
             return 0
         for name in names:
             self._state.number_series(name, is_required=True)
-        # Their series are only known now.
+        # Filter again, because the series counts are known only after indexing.
         names = [name for name in names if self._state.measurement(name).series.count < _MIN_SERIES_TO_MOVE]
         if not names:
             return 0
@@ -153,7 +161,7 @@ class SharedFlusher:
         return found.size_bytes
 
     def _small_files(self) -> tuple[list[str], int]:
-        """Some small measurements with files of their own, and how many values these may have."""
+        """Return a batch of small measurements that have dedicated files, and an upper bound on their value count."""
         state, names, total = self._state, [], 0
         most = min(_MANY, state.directory.most_shared_values)
         with state.lock:
@@ -168,7 +176,7 @@ class SharedFlusher:
         return names, total
 
     def _values_of(self, name: str, segments: Sequence[Segment]) -> Iterator[ValueTable]:
-        """The values of a measurement's own files; a damaged one is quarantined."""
+        """Yield the values in a measurement's dedicated segments, quarantining any corrupt segment."""
         fields = self._state.catalog.fields
         for segment in segments:
             try:
@@ -183,7 +191,7 @@ class SharedFlusher:
                     yield ValueTable.of_column(number, rows.series, rows.time_ns, rows.version, column)
 
     def _drop_files(self, moved: Mapping[str, Sequence[Segment]]) -> None:
-        """Serve the rows from the shared segment only. A crash before leaves them in both, which changes no answer."""
+        """Discard the dedicated segments whose rows were moved. A crash before this leaves harmless duplicates."""
         state = self._state
         with state.lock:
             for name, segments in moved.items():
@@ -191,14 +199,14 @@ class SharedFlusher:
                 gone = [segment for segment in measurement.segments if segment in segments]
                 measurement.segments[:] = [segment for segment in measurement.segments if segment not in gone]
                 state.discard(gone)
-            state.changes += 1  # else readers go on to look for these measurements apart from the others
+            state.changes += 1  # otherwise readers would keep looking for these measurements in dedicated files
         for name in moved:
             with contextlib.suppress(OSError):  # a reader may still need the file
                 state.measurement(name).directory.rmdir()
         durable_files.fsync_dir(state.directory.path)
 
     def merge(self) -> bool:
-        """Make one of all shared segments, unless they are large; whether that was done. Raises OSError."""
+        """Compact all shared segments into one unless they are too large, and return True if done. Raises OSError."""
         shared = self._state.shared
         if len(shared) < 2 or sum(file.values for file in shared) > _LARGE:
             return False
@@ -206,13 +214,14 @@ class SharedFlusher:
         return True
 
     def purge(self) -> None:
-        """Write all shared segments again, as one without deleted rows. Raises OSError."""
+        """Rewrite all shared segments as one segment without the deleted rows. Raises OSError."""
         self._write(self._state.shared, ValueTable.empty())
 
     def _files_to_merge(self, values: int, moved: Sequence[int]) -> Sequence[SharedSegment]:
-        """The newest shared segments, back to the last that is larger than all that is newer; oldest first.
+        """Return the newest shared segments that should be compacted together with ``values`` new values.
 
-        Those that have moved fields are among them, unless that makes too many values.
+        Going back from the newest, a segment is included while it is no larger than all newer data combined. Segments
+        with ``moved`` fields are also included, within the size limit. The result is ordered oldest first.
         """
         files, first, total = self._state.shared, len(self._state.shared), 0
         for at in reversed(range(len(files))):
@@ -225,7 +234,7 @@ class SharedFlusher:
         return files[first:]
 
     def _write(self, merged: Sequence[SharedSegment], new: ValueTable, without: Sequence[int] = ()) -> None:
-        """Replace shared segments by one that has new values too, and none of the fields ``without``."""
+        """Replace the ``merged`` segments with one that adds ``new`` and omits the fields in ``without``."""
         state = self._state
         new = new.take(np.argsort(new.column, kind="stable"))
         while merged or len(new):
@@ -248,7 +257,7 @@ class SharedFlusher:
     def _portions(
         self, files: Sequence[SharedSegment], new: ValueTable, without: Sequence[int]
     ) -> Iterator[ValueTable]:
-        """The values of some files and new ones, which are sorted by column, in the order of a file."""
+        """Yield the merged values of ``files`` and ``new`` in file order. ``new`` must be sorted by column."""
         catalog = self._state.catalog
         fields = np.unique(np.concatenate([*(file.fields for file in files), fields_of(new.column[new.starts()])]))
         fields = fields_in_file_order(fields[~np.isin(fields, without)], catalog)
@@ -272,7 +281,7 @@ def _read(file: SharedSegment, fields: Int64s) -> ValueTable:
 
 
 class _DamagedFile(CorruptData):
-    """CorruptData that knows the shared segment it was found in."""
+    """A CorruptData error that identifies the corrupt shared segment."""
 
     def __init__(self, message: str, file: SharedSegment) -> None:
         super().__init__(message)

@@ -1,4 +1,4 @@
-"""All rows of a measurement at one time, with their versions, for digests and for exchange between replicas."""
+"""Point-in-time snapshots of a measurement's versioned rows, used for digests and replica repair."""
 
 from __future__ import annotations
 
@@ -22,15 +22,16 @@ from dsdbd.storage.shard.state import ShardState
 def open_snapshot(
     state: ShardState, name: str, min_ns: int, max_ns: int, below: int | None = None
 ) -> Iterator[MeasurementSnapshot | None]:
-    """Rows of a measurement within inclusive times, readable until the end of the block; None without any.
+    """Yield a snapshot of a measurement's rows in an inclusive time range, or None if it has no rows.
 
-    ``below``: rows of that version and newer ones may be missing, because sorting them takes time. Raises OSError. The
-    caller quarantines a block whose reading raises DamagedBlock, and opens a new snapshot.
+    The snapshot is readable until the ``with`` block exits. If ``below`` is set, rows with that version or higher may
+    be omitted to avoid sorting them. If a read raises DamagedBlock, the caller should quarantine the block and open a
+    new snapshot. Raises OSError.
     """
     state.load()
     snapshot, segments = _pin(state, name, min_ns, max_ns, below)
     try:
-        # Finding the series that tombstones match may take long: not under the lock, for which writes wait.
+        # Matching tombstones to series can be slow, so do it outside the lock that writes wait for.
         yield None if snapshot is None else snapshot.with_deletions()
     finally:
         state.unpin(segments)
@@ -49,7 +50,7 @@ def _pin(
             if state.shared_rows_of(name) is not shared:
                 continue
             if measurement is not seen:
-                # Rows that come after this may be in the snapshot, or not.
+                # Rows that arrive after this point may or may not be in the snapshot.
                 seen, changed = measurement, state.last_change(measurement)
             tables = state.head_tables(name)
             numbered = all(segment.run_series is not None for segment in measurement.segments)
@@ -82,6 +83,6 @@ def _all_rows(
 
 
 def find_series(measurement: Measurement, keys: Sequence[bytes]) -> Int64s:
-    """Numbers of series, -1 for unknown ones."""
+    """Return the ID of each series key, or -1 for an unknown series."""
     steps = [measurement.index.find(keys[at : at + STEP]) for at in range(0, len(keys), STEP)]
     return np.concatenate([np.empty(0, dtype=np.int64), *steps])

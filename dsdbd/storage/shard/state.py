@@ -1,4 +1,4 @@
-"""State that the parts of a shard share: rows in memory, segments and tombstones, and the locks that guard them."""
+"""The state shared by a shard's components: in-memory rows, segments, tombstones and their locks."""
 
 from __future__ import annotations
 
@@ -41,20 +41,23 @@ from dsdbd.storage.shard.tombstones import ShardTombstones
 
 _T = TypeVar("_T")
 _FEW_VALUES = 4_096
-"""Measurements with more values in dense rows are not read together with others."""
+"""A measurement with more values than this in its dense rows is not treated as a small measurement."""
 _UNCHANGED = -1
-"""Stands for the count of changes of measurements that had none since the start."""
+"""The change counter value of a measurement that exists but has not changed since the shard was loaded."""
 _PAUSE_S, _MAX_PAUSES = 0.01, 50
-"""Background indexing of a segment pauses at most this long and this often for SHOW statements."""
+"""Duration and maximum number of the sleeps with which background indexing of a segment yields to SHOW statements."""
 _MEASUREMENT_BYTES, _SEGMENT_BYTES, _RUN_BYTES, _COLUMN_BYTES = 1_500, 4_000, 56, 48
-"""Memory of a measurement in a shard, of an open segment, of each series in it, and of a column of a shared segment."""
+"""Memory used per measurement, per open segment, per series in a segment, and per column of a shared segment."""
 
 
 class SegmentSeries(NamedTuple):
-    """Series of a segment that is about to be written.
+    """The series of a segment that is about to be written.
 
-    ``order``: their numbers in key order. ``ranks``: by series number its place there. ``series``: the same as a set.
-    ``masks``: deletions of their rows, by place.
+    Attributes:
+        order: The series IDs in key order.
+        ranks: The position in ``order`` of each series ID.
+        series: The series as a ``SeriesSet``, in key order.
+        masks: The deletion masks, indexed by position in ``order``.
     """
 
     order: Int64s
@@ -64,10 +67,12 @@ class SegmentSeries(NamedTuple):
 
 
 class SmallValues(NamedTuple):
-    """What a shard has of its small measurements, which is read at once.
+    """The values of a shard's small measurements, read in a single pass.
 
-    ``values``: in any order; of a value that was written again all versions may be there. ``apart``: the names of the
-    measurements of which it has none, because they have segments of their own, deletions, or many dense rows in memory.
+    Attributes:
+        values: The values in arbitrary order. Overwritten versions may be included.
+        apart: The measurements that are excluded because they have dedicated segments, tombstones or many dense rows in
+            memory.
     """
 
     values: ValueTable
@@ -75,23 +80,27 @@ class SmallValues(NamedTuple):
 
 
 class ShardState:
-    """State of one shard; every method may be called from any thread, without a lock unless it says so.
+    """The mutable state of one shard. Methods are thread-safe unless they document a required lock.
 
-    ``lock`` guards everything here. It is never held while files are read or written, or rows are sorted.
-    ``files_lock`` lets one thread at a time add or remove files, ``merge_lock`` lets one merge, ``numbering_lock`` lets
-    one number the series of files. Order: ``merge_lock``, ``files_lock``, ``numbering_lock``, the lock of a head table,
-    ``lock``.
+    ``lock`` guards all attributes and is never held during file I/O or sorting. ``files_lock`` serializes adding and
+    removing files, ``merge_lock`` serializes compactions, and ``numbering_lock`` serializes indexing the series of
+    files. The lock order is ``merge_lock``, ``files_lock``, ``numbering_lock``, a head table's sort lock, ``lock``.
 
-    ``made``: the measurements that have dense rows or files of their own, or that were read. ``fields``: of all
-    measurements. ``shared``: segments with values of many measurements, oldest first; replaced as a whole. ``head``:
-    rows that arrive now; ``frozen``: heads that are being written to segments, oldest first. ``head_bytes``: memory of
-    all their rows; may be read without a lock. ``changes``: grows with whatever may change what the shard holds, not
-    when rows are only flushed or merged.
-    ``file_changes``: grows then, and when the series of files were numbered. ``damages``: grows when files are found
-    damaged, before any reader goes on without them. ``log_id``: of the log the rows come from; empty where no
-    checkpoint is needed. ``dropped``: the shard was removed; files may be missing from now on. ``catalog``: numbers of
-    the series, shared with others. ``meter``: the memory of the series of open files. ``is_numbered``: the series of
-    all files have been added to the catalog. ``small_digests``: the last digests of all small measurements.
+    Attributes:
+        made: The measurements that have dense rows or dedicated files, or that have been read.
+        fields: The fields of all measurements.
+        shared: The shared segments, oldest first. The tuple is replaced, never modified.
+        head: The head that receives new rows.
+        frozen: The heads that are being flushed, oldest first.
+        head_bytes: The memory used by all heads. May be read without the lock.
+        changes: Increases whenever the shard's contents may change. Flushes and compactions do not count.
+        file_changes: Increases after a flush or compaction, and after the series of files are indexed.
+        damages: Increases when a corrupt file is found, before any reader continues without the file.
+        log_id: The ID of the WAL that supplies the rows, or empty if no checkpoint is needed.
+        catalog: The series catalog, which is shared with other shards.
+        meter: The memory used by open files and their series.
+        is_numbered: Whether the series of all files have been added to the catalog.
+        small_digests: The cached digests of the small measurements.
     """
 
     def __init__(
@@ -130,27 +139,27 @@ class ShardState:
         self._is_retired = False
         self._is_index_awaited = False
         self._successor: ShardState | None = None
-        """Only set if this state was retired before its files were known."""
+        """Set only if this state was retired before its files were loaded."""
         self.log_id = log_id
         self.head_bytes = 0
         self.changes = 0
         self.write_changes = 0
-        """The part of ``changes`` that only inserted rows into a head."""
+        """The number of ``changes`` that only inserted rows into a head."""
         self.file_changes = 0
         self.damages = 0
         self._resources = resources
         self._changed = IntegerMap()
-        """By the number of a measurement the count of changes at its last one, or ``_UNCHANGED``."""
+        """For each measurement ID, the value of ``changes`` at its last change, or ``_UNCHANGED``."""
         self._shared_rows: dict[str, tuple[SharedRows, ...]] = {}
 
     @property
     def dropped(self) -> bool:
-        """Whether the shard was removed."""
+        """Whether the shard was removed, in which case its files may no longer exist."""
         return self.generations.dropped
 
     @property
     def knows_tombstones(self) -> bool:
-        """Whether ``tombstones`` is complete, which it remains when the shard is unloaded."""
+        """Whether the tombstones have been loaded. They remain available after the shard is unloaded."""
         return self._inherited is not None or self.loaded
 
     def report_damage(self, problem: str) -> None:
@@ -160,9 +169,9 @@ class ShardState:
         self._resources.on_damaged(self.shard_id)
 
     def load(self, *, is_required: bool = False) -> None:
-        """Read the footers of the segments, once. Corrupt files are quarantined.
+        """Load the segment footers if they are not loaded yet, quarantining corrupt files.
 
-        Raises OSError. Raises Overloaded if the series index has no room, unless ``is_required``.
+        Raises OSError. Raises Overloaded if the series index is at its memory limit, unless ``is_required``.
         """
         if self.loaded:
             return
@@ -190,7 +199,7 @@ class ShardState:
             self._inherited = None
 
     def _open_files(self) -> tuple[list[Segment], list[SharedSegment]]:
-        """Open the segments and shared segments, and load the tombstones; needs the lock of the files."""
+        """Open the segments and shared segments, and load the tombstones. Requires ``files_lock``."""
         if self._successor is not None:
             contents = self._successor.current_contents()
             self.generations.protect(self, contents)
@@ -220,7 +229,7 @@ class ShardState:
             self._resources.series_memory.check_room_to_read(self.shard_id)
 
     def update_meter(self) -> None:
-        """Measure the memory of the open files again, after they have changed."""
+        """Recompute the memory usage of the open files after the set of files has changed."""
         with self.lock:
             segments = self.segments()
             runs = sum(len(segment.run_series) for segment in segments if segment.run_series is not None)
@@ -234,9 +243,9 @@ class ShardState:
     # --- replacing the state
 
     def retire(self, catalog: SeriesCatalog) -> ShardState:
-        """Return the successor of this state, which is not loaded and numbers its series in ``catalog``.
+        """Retire this state and return its successor, which is unloaded and uses ``catalog``.
 
-        The caller holds ``merge_lock`` and ``files_lock``, has flushed all rows, and prevents inserts.
+        The caller must hold ``merge_lock`` and ``files_lock``, must have flushed all rows, and must prevent inserts.
         """
         assert not self.heads(), "rows in memory use the numbers of the old catalog"
         successor = ShardState(self._key, self.directory.path, self._resources, self.log_id, catalog, self.generations)
@@ -260,7 +269,7 @@ class ShardState:
         self.tombstones.inherit(contents.tombstones)
 
     def current_contents(self) -> ShardContents:
-        """Return the files and tombstones for a predecessor that was never loaded; needs the lock of the files."""
+        """Return the files and tombstones for a predecessor that was never loaded. Requires ``files_lock``."""
         if self._inherited is None:
             self.load(is_required=True)
         with self.lock:
@@ -281,10 +290,13 @@ class ShardState:
         if self._is_retired:
             raise ShardUnavailable(f"{error.message}; it was found while shard {self.shard_id} was read; read again")
 
-    # --- measurements and their rows in memory
+    # --- measurements and their in-memory rows
 
     def measurement(self, name: str) -> Measurement:
-        """A measurement, which is made when it is new; needs the lock. Only ``find`` notes all of its series."""
+        """Return a measurement, creating it if necessary. Requires ``lock``.
+
+        Unlike ``find``, this does not ensure that all of the measurement's series are registered.
+        """
         found = self.made.get(name)
         if found is None:
             found = self.made[name] = Measurement(
@@ -298,7 +310,7 @@ class ShardState:
         return found
 
     def find(self, name: str) -> Measurement | None:
-        """A measurement with all its series; None where the shard never had a row of it; needs the lock."""
+        """Return a measurement with its series registered, or None if it never had rows here. Requires ``lock``."""
         entry = self.catalog.find(name)
         if name not in self.made and (entry is None or not self._changed[entry.number_of_measurement]):
             return None
@@ -309,53 +321,53 @@ class ShardState:
         return found
 
     def names(self) -> list[str]:
-        """Names of all measurements of which the shard ever had rows; needs the lock."""
+        """Return the names of all measurements that have ever had rows in the shard. Requires ``lock``."""
         return [self.catalog.fields.measurement_name(number) for number in self._changed.places().tolist()]
 
     def with_tables(self) -> set[str]:
-        """Names of the measurements with dense rows, files or deletions of their own; needs the lock.
+        """Return the names of the measurements with dense rows, dedicated files or deletes. Requires ``lock``.
 
-        Of all others the shard has nothing but values.
+        All other measurements exist only in the shared value tables.
         """
         dense = {name for head in self.heads() for name in head.dense}
         return dense | {name for name, one in self.made.items() if one.segments or one.deleted_from}
 
     def columns(self) -> Int64s:
-        """The columns of all values, some more than once; needs the lock."""
+        """Return the column IDs of all shared segments and head values, with duplicates. Requires ``lock``."""
         found = [*(file.columns for file in self.shared), *(head.values.columns() for head in self.heads())]
         return np.concatenate(found) if found else np.empty(0, np.int64)
 
     def mark_changed(self, measurement: Measurement) -> None:
-        """Note that a measurement may hold other rows now; needs the lock."""
+        """Record that the rows of a measurement may have changed. Requires ``lock``."""
         self.changes += 1
         self._changed[measurement.series.entry.number_of_measurement] = self.changes
         measurement.series.entry.note_change()
 
     def mark_fields_changed(self, fields: Int64s) -> None:
-        """As ``mark_changed`` for the measurements of some fields, given their numbers."""
+        """Record a change to the measurements that own the given field IDs. Requires ``lock``."""
         self.changes += 1
         measurements = self.catalog.fields.measurements_of(fields)
         self._changed[measurements] = self.changes
         self.catalog.note_changes(measurements)
 
     def last_change(self, measurement: Measurement) -> int:
-        """The count of changes at the last one of a measurement; needs the lock."""
+        """Return the value of ``changes`` at the measurement's last change. Requires ``lock``."""
         return self._changed[measurement.series.entry.number_of_measurement]
 
     def changed_since(self, changes: int) -> Int64s:
-        """Return the numbers of the measurements that changed after a value of ``changes``; needs the lock."""
+        """Return the IDs of the measurements that changed after the given counter value. Requires ``lock``."""
         return self._changed.places_above(changes)
 
     def add_head_bytes(self, change_bytes: int) -> None:
-        """Note that the rows in memory take more space, or less; needs the lock."""
+        """Adjust the recorded memory usage of the heads by ``change_bytes``. Requires ``lock``."""
         self.head_bytes += change_bytes
 
     def heads(self) -> list[Head]:
-        """All heads, oldest first; needs the lock."""
+        """Return the frozen heads and the active head, oldest first. Requires ``lock``."""
         return self.frozen if self.head is None else [*self.frozen, self.head]
 
     def head_tables(self, name: str) -> list[HeadTable]:
-        """Rows of a measurement in memory, oldest first; needs the lock."""
+        """Return a measurement's in-memory tables, oldest first. Requires ``lock``."""
         heads = self.heads()
         if not heads:
             return []
@@ -363,7 +375,7 @@ class ShardState:
         return [table for head in heads for table in head.tables(name, series)]
 
     def sort_new_rows(self, name: str, max_merge_rows: int, below: int | None = None) -> None:
-        """Sort the rows of a measurement in memory that came since the last time; as ``HeadTable.sort_new_rows``."""
+        """Sort a measurement's unsorted in-memory rows into blocks; see ``HeadTable.sort_new_rows``."""
         with locked(self.lock):
             tables = self.head_tables(name)
         for table in tables:
@@ -372,26 +384,26 @@ class ShardState:
     # --- segments
 
     def segments(self) -> list[Segment]:
-        """All segments that were opened so far."""
+        """Return all dedicated segments that have been opened."""
         with self.lock:
             return [segment for measurement in self.made.values() for segment in measurement.segments]
 
     def files(self) -> list[Segment | SharedSegment]:
-        """All files with rows that were opened so far."""
+        """Return all dedicated and shared segments that have been opened."""
         with self.lock:
             return [*self.segments(), *self.shared]
 
     # --- shared segments
 
     def add_shared(self, file: SharedSegment) -> None:
-        """Serve the rows of a shared segment; needs the lock."""
+        """Add a shared segment to the shard, making its rows visible. Requires ``lock``."""
         self.shared = (*self.shared, file)
         self._shared_rows = {}
         fields = file.fields
         for name, version in self.tombstones.erased.items():
             rows = self._rows_in(file, name)
             if rows is not None and rows.newest_version() < version:
-                # All of these rows are deleted; the types of their fields must not count either.
+                # All of these rows are deleted, so their field types must not be registered either.
                 fields = fields[~np.isin(fields, self.catalog.fields.of(name))]
         self.fields.fix_numbers(fields)
         measurements = self.catalog.fields.measurements_of(fields)
@@ -401,18 +413,18 @@ class ShardState:
         return SharedRows.find(file, name, self.catalog.fields)
 
     def is_in_shared_segment(self, name: str) -> bool:
-        """Whether a shared segment has rows of a measurement, deleted or not."""
+        """Return True if any shared segment contains rows of the measurement, including deleted rows."""
         return any(self._rows_in(file, name) is not None for file in self.shared)
 
     def shared_rows_of(self, name: str) -> tuple[SharedRows, ...]:
-        """The rows of a measurement in shared segments, oldest first; needs the lock.
+        """Return a measurement's rows in each shared segment, oldest first. Requires ``lock``.
 
-        The same tuple as long as there are no others.
+        The same tuple object is returned until the rows change, so callers can detect changes by identity.
         """
         found = self._shared_rows.get(name)
         if found is None:
             rows = [one for file in self.shared if (one := self._rows_in(file, name)) is not None]
-            # A file keeps rows that were deleted, and the tombstone, until it is written again.
+            # Deleted rows remain in the file, and their tombstone is kept, until the file is rewritten.
             found = tuple(one for one in rows if not self._is_deleted(name, one, one.newest_version()))
             self._shared_rows[name] = found
             if found:
@@ -420,10 +432,10 @@ class ShardState:
         return found
 
     def read_shared(self, name: str, read: Callable[[SharedRows], _T]) -> tuple[tuple[SharedRows, ...], list[_T]]:
-        """Read the rows of a measurement in shared segments, each with ``read``. Raises OSError.
+        """Apply ``read`` to a measurement's rows in each shared segment, and return the inputs and the results.
 
-        A reader then takes the lock and begins again where the measurement has others by now: its rows may have moved
-        from memory to a file.
+        The caller must then take the lock and retry if ``shared_rows_of`` has changed, because a flush may have moved
+        rows from memory to a file. Raises OSError.
         """
         while not self.dropped:
             with self.lock:
@@ -441,12 +453,12 @@ class ShardState:
         return (), []
 
     def shared_blocks(self, name: str) -> tuple[tuple[SharedRows, ...], list[MemoryBlock]]:
-        """As ``read_shared``, the rows as blocks."""
+        """Read a measurement's rows in shared segments as in-memory blocks; see ``read_shared``."""
         shared, found = self.read_shared(name, SharedRows.blocks)
         return shared, [block for blocks in found for block in blocks]
 
     def quarantine_shared(self, file: SharedSegment, error: CorruptData) -> None:
-        """Go on without a damaged shared segment; it is moved to ``corrupt/``."""
+        """Remove a corrupt shared segment from the shard and move its file to ``corrupt/``."""
         with self.lock:
             self._check_may_quarantine(error)
             if file not in self.shared:
@@ -458,12 +470,12 @@ class ShardState:
         self.directory.quarantine(file.path, error)
 
     def remove_shared(self, files: Sequence[SharedSegment]) -> None:
-        """Serve the rows of some shared segments no more; needs the lock."""
+        """Remove shared segments from the shard without deleting their files. Requires ``lock``."""
         self.shared = tuple(file for file in self.shared if file not in files)
         self._shared_rows = {}
 
     def small_value_portions(self) -> Iterator[SmallValues]:
-        """Yield the result of ``small_values`` in portions of whole measurements. Raises OSError."""
+        """Yield the values of the small measurements in batches that never split a measurement. Raises OSError."""
         self.load()
         numbers, most = self.catalog.fields, self.settings.portion_values
         with self.lock:
@@ -523,31 +535,31 @@ class ShardState:
     # --- files in use
 
     def pin(self, segments: Iterable[Segment | SharedSegment]) -> None:
-        """Keep the files of segments until ``unpin``, also when a merge replaces them; needs the lock."""
+        """Prevent the segments' files from being deleted until ``unpin``, even if compacted. Requires ``lock``."""
         for segment in segments:
             segment.pins += 1
 
     def unpin(self, segments: Iterable[Segment | SharedSegment]) -> None:
-        """Release segments; removes the files of those that were replaced meanwhile."""
+        """Unpin segments, and delete the files of replaced segments that have no readers left."""
         with self.lock:
             for segment in segments:
                 segment.pins -= 1
                 self._unlink_unused(segment)
 
     def discard(self, segments: Iterable[Segment | SharedSegment]) -> None:
-        """Remove the files of segments that were replaced, now or after their last reader; needs the lock."""
+        """Delete the files of replaced segments, immediately or after their last reader. Requires ``lock``."""
         for segment in segments:
             segment.obsolete = True
             self._unlink_unused(segment)
 
     def _unlink_unused(self, segment: Segment | SharedSegment) -> None:
         if segment.obsolete and segment.pins == 0:
-            # A crash before this leaves a file whose numbers lie inside another's; the next load removes it.
+            # A crash before this leaves a file whose number range lies within another's. The next load removes it.
             segment.close()
             self.generations.remove([segment.path])
 
     def quarantine(self, measurement: Measurement, error: DamagedBlock) -> None:
-        """Go on without a damaged segment; its file is moved to ``corrupt/``."""
+        """Remove a corrupt segment from the shard and move its file to ``corrupt/``."""
         segment = error.block
         assert isinstance(segment, Segment), "memory is not damaged"
         with self.lock:
@@ -566,14 +578,14 @@ class ShardState:
         return measurement is not None and any(segment.run_series is None for segment in tuple(measurement.segments))
 
     def number_series(self, name: str, *, is_required: bool = False, in_background: bool = False) -> None:
-        """Add the series of newly opened segments to the index, which reads their tag columns once.
+        """Add the series of a measurement's unindexed segments to the index, reading their run tables once.
 
-        Raises OSError. Raises Overloaded if the series index has no room, unless ``is_required``.
+        Raises OSError. Raises Overloaded if the series index is at its memory limit, unless ``is_required``.
         """
         self.load(is_required=is_required)
         if not in_background and self.has_unnumbered_series(name):
             self._is_index_awaited = True
-        # A second thread waits here instead of reading the same files once more.
+        # A second thread waits here instead of reading the same files again.
         with self.numbering_lock:
             with self.lock:
                 measurement = self.made.get(name)
@@ -596,7 +608,7 @@ class ShardState:
                 self.unpin(segments)
 
     def number_all_series(self, is_stopped: Callable[[], bool] | None = None) -> None:
-        """Add the series of all files to the index, even if it is short of memory. Raises OSError.
+        """Add the series of all files to the index, ignoring its memory limit. Raises OSError.
 
         Background threads pass ``is_stopped``. They yield to SHOW statements unless another thread needs the index.
         """
@@ -610,7 +622,7 @@ class ShardState:
                 return
             self.number_series(name, is_required=True, in_background=is_stopped is not None)
         with self.lock:
-            # A file can have been adopted in the meantime.
+            # A file may have been imported in the meantime.
             self.is_numbered = all(segment.run_series is not None for segment in self.segments())
 
     def _number_segment(self, measurement: Measurement, name: str, segment: Segment) -> None:
@@ -626,7 +638,7 @@ class ShardState:
             while numbers and pauses and not self._is_index_awaited and self._resources.is_listing():
                 time.sleep(_PAUSE_S)
                 pauses -= 1
-            # Writes and queries get the lock between the steps.
+            # Release the lock between steps, so that writes and queries can proceed.
             with self.lock:
                 numbers.append(add_step())
         with self.lock:
@@ -636,7 +648,7 @@ class ShardState:
             self.meter.add(_RUN_BYTES * len(series))
 
     def segment_series(self, measurement: Measurement, name: str, numbers: Int64s) -> SegmentSeries:
-        """Order and deletions of the series of a new segment, given their numbers."""
+        """Return the key order and deletion masks for a new segment that contains the given series IDs."""
         with self.lock:
             order, ranks = measurement.key_order(numbers)
             masks = self.tombstones.masks(measurement.index, name, order, MIN_NS, MAX_NS)
@@ -645,9 +657,9 @@ class ShardState:
     # --- deleted rows
 
     def drop_deleted_rows(self, name: str) -> None:
-        """Free segments and rows in memory that are deleted as a whole; needs the lock of the files.
+        """Drop a measurement's segments and in-memory tables that are entirely deleted. Requires ``files_lock``.
 
-        After a crash before the files are removed the next load removes them, because the tombstone is stored.
+        The tombstone is already durable, so if a crash occurs before the files are removed, the next load removes them.
         """
         with self.lock:
             self._shared_rows.pop(name, None)
@@ -674,7 +686,7 @@ class ShardState:
                 self.discard(deleted)
 
     def _is_deleted(self, name: str, rows: Segment | SharedRows | HeadTable, newest_version: int) -> bool:
-        """Whether one tombstone hides all of some rows of a measurement."""
+        """Return True if a single tombstone of the measurement deletes all of ``rows``."""
         return any(
             tombstone.predicate is None
             and tombstone.min_ns <= rows.min_ns
@@ -684,10 +696,10 @@ class ShardState:
         )
 
     def forget_deleted_series(self, names: Iterable[str]) -> None:
-        """Forget the series and field types of measurements that were deleted as a whole.
+        """Clear the series and field types of measurements that were deleted entirely.
 
-        Only the thread that inserts may call it, and not between ``check_types`` and ``insert`` of a batch: the former
-        fixes types that the latter relies on.
+        Only the inserting thread may call this, and not between a batch's ``check_types`` and ``insert``, because
+        ``insert`` relies on the types that ``check_types`` registered.
         """
         with self.lock:
             for name in names:

@@ -1,4 +1,4 @@
-"""Tombstones of one shard, in its file and in memory."""
+"""Manages the tombstones of one shard, both in memory and in the shard's tombstone file."""
 
 from __future__ import annotations
 
@@ -33,15 +33,17 @@ from dsdbd.storage.segment.reader import Segment
 from dsdbd.storage.shard.directory import ShardDirectory
 
 _FEW = 1_000
-"""So many are written again each time; earlier versions read no file with more."""
+"""Up to this many tombstones, the whole file is rewritten on each change. Older versions cannot read a larger file."""
 
 
 class ShardTombstones:
-    """Tombstones of one shard; the lock of the shard's files guards every method but ``masks``.
+    """The tombstones of one shard. Every method except ``masks`` requires the shard's ``files_lock``.
 
-    ``all``: replaced as a whole, after it is durable. ``erased``: by measurement the greatest version of a tombstone
-    for all its series and times, ``newest_erased``: the greatest of these. ``merge_output``: measurement and file
-    numbers of the segment that a merge is writing, or has written last.
+    Attributes:
+        all: All tombstones. The tuple is replaced only after the new state is durable.
+        erased: For each measurement, the highest version of a tombstone that covers all series and timestamps.
+        newest_erased: The highest version in ``erased``.
+        merge_output: The measurement and file numbers of the current or most recent compaction output.
     """
 
     def __init__(self, directory: ShardDirectory, shard_id: int) -> None:
@@ -52,7 +54,7 @@ class ShardTombstones:
         self.newest_erased = MIN_NS
         self.merge_output: tuple[str, tuple[int, int]] | None = None
         self._appended = 0
-        """Tombstones that were appended to the file since all were written."""
+        """The number of tombstones appended to the file since it was last rewritten."""
         self._directory = directory
         self._shard_id = shard_id
 
@@ -62,9 +64,10 @@ class ShardTombstones:
         return self._by_measurement.keys()
 
     def load(self, segments: Iterable[Segment], is_shared: Callable[[str], bool]) -> None:
-        """Read the file. Raises OSError.
+        """Load the tombstone file and reconcile it with the shard's segments. Raises OSError.
 
-        ``segments``: all of the shard. ``is_shared``: whether a shared segment has rows of a measurement.
+        ``segments`` must list all segments of the shard. ``is_shared`` returns True if a shared segment has rows of a
+        measurement.
         """
         tombstones = self._directory.load_tombstones()
         names = {one.measurement for one in tombstones}
@@ -74,7 +77,7 @@ class ShardTombstones:
         self._set(after_restart(tombstones, files))
 
     def inherit(self, tombstones: tuple[Tombstone, ...]) -> None:
-        """Take over the tombstones of the shard's previous state, instead of ``load``."""
+        """Initialize the tombstones from the shard's previous state instead of loading the file."""
         self._set(tombstones)
         # The file can end with a partial line, so the next change must rewrite it.
         self._appended = len(tombstones)
@@ -86,9 +89,9 @@ class ShardTombstones:
         shared: Sequence[SharedRows],
         unserved: Mapping[str, Iterable[tuple[int, int]]],
     ) -> None:
-        """Delete rows of all segments, of memory, and those that still arrive. Raises OSError, Overloaded.
+        """Durably add tombstones, recording the files that each one affects. Raises OSError or Overloaded.
 
-        ``unserved``: the numbers of each measurement's other files on disk, which a restart may load.
+        ``unserved`` holds the numbers of each measurement's other files on disk, which a restart may load.
         """
         new = []
         for tombstone in tombstones:
@@ -106,19 +109,19 @@ class ShardTombstones:
                 "tombstones have expired"
             )
         if len(after) == len(self.all) + len(new) and len(self.all) >= _FEW and self._appended < len(self.all):
-            # To write all of them again for each one would take longer and longer.
+            # Append, because rewriting the whole file for each new tombstone would take quadratic time.
             self._appended += len(new)
             try:
                 self._directory.append_tombstones(new)
             except OSError:
-                self._appended = len(after)  # what it left behind goes with the next write of the whole file
+                self._appended = len(after)  # force a full rewrite next time, which removes any partial line
                 raise
             self._set(after)
         else:
             self._store(after)
 
     def add_file(self, segment: Segment) -> None:
-        """Note that a file which is about to be added may hold rows that tombstones hide. Raises OSError."""
+        """Add a segment that is about to be imported to the tombstones that overlap it. Raises OSError."""
         after = tuple(
             replace(tombstone, files=tombstone.files | {(segment.low, segment.high)})
             if _overlap(tombstone, segment)
@@ -129,7 +132,7 @@ class ShardTombstones:
             self._store(after)
 
     def add_shared(self, shared: Sequence[SharedRows]) -> None:
-        """As ``add_file`` for the rows of a shared segment. Raises OSError."""
+        """Add a shared segment that is about to be imported to the tombstones that overlap its rows. Raises OSError."""
         after = tuple(
             replace(one, files=one.files | {SHARED_NUMBERS}) if any(_overlap(one, rows) for rows in shared) else one
             for one in self.all
@@ -138,22 +141,22 @@ class ShardTombstones:
             self._store(after)
 
     def forget_shared(self) -> None:
-        """Note that no shared segment has a row that a tombstone hides. Raises OSError."""
+        """Record that the shared segments no longer contain any deleted rows. Raises OSError."""
         after = tuple(replace(one, files=one.files - {SHARED_NUMBERS}) for one in self.all)
         if after != self.all:
             self._store(after)
 
     def replace_files(self, applied: Sequence[Tombstone], merged: Sequence[Segment], result: Segment) -> None:
-        """Note that segments were merged into one after only ``applied`` tombstones were applied. Raises OSError."""
+        """Update the tombstones' file lists after a compaction that used only ``applied``. Raises OSError."""
         if self.all is not applied:
             files = frozenset((segment.low, segment.high) for segment in merged)
             self._store(after_merge(self.all, applied, files, (result.low, result.high)))
 
     def expire(self, measurement: str, horizon: int, files: Iterable[tuple[int, int]]) -> None:
-        """Drop the tombstones of a measurement that no row can meet any more. Raises OSError.
+        """Remove a measurement's tombstones that can no longer match any row. Raises OSError.
 
-        ``files``: numbers of the measurement's segment files. ``horizon``: no batch of a lower version is in memory or
-        can still arrive.
+        ``files`` holds the numbers of the measurement's segments. No batch with a version below ``horizon`` is in
+        memory or can still arrive.
         """
         after = without_expired(self.all, measurement, files, horizon)
         if after != self.all:
@@ -170,7 +173,7 @@ class ShardTombstones:
         before, self._by_measurement = self._by_measurement, by_measurement(tombstones)
         for name, some in self._by_measurement.items():
             if (known := before.get(name)) == some:
-                self._by_measurement[name] = known  # it knows already what it hides
+                self._by_measurement[name] = known  # reuse the object to keep its cached deleted ranges
         erased: dict[str, int] = {}
         for tombstone in tombstones:
             if tombstone.predicate is None and (tombstone.min_ns, tombstone.max_ns) == (MIN_NS, MAX_NS):
@@ -180,10 +183,10 @@ class ShardTombstones:
         self.newest_erased = max(erased.values(), default=MIN_NS)
 
     def without_erased(self, points: Points, version: int) -> Points | None:
-        """Points of a write without rows that a deletion of their whole measurement hides; None when none is left.
+        """Return the points that survive any delete of their entire measurement, or None if none survive.
 
-        ``version``: of rows that have none of their own. Fields that only hidden rows have are left out, so that their
-        types do not count either.
+        ``version`` applies if the points do not carry per-row versions. Fields that occur only in deleted rows are
+        omitted, so that their types are not registered.
         """
         erased = self.erased.get(points.measurement)
         if erased is None or not len(points):
@@ -198,11 +201,11 @@ class ShardTombstones:
         return points.select(rows)
 
     def of(self, measurement: str) -> MeasurementTombstones:
-        """Tombstones of one measurement."""
+        """Return the tombstones of one measurement, which may be empty."""
         return self._by_measurement.get(measurement, NO_TOMBSTONES)
 
     def without_files(self) -> tuple[Tombstone, ...]:
-        """All tombstones without the numbers of this node's files, as other replicas compare them."""
+        """Return all tombstones without local file numbers, which is the form that replicas compare."""
         found = self._without_files
         if found is None:
             found = self._without_files = tuple(replace(tombstone, files=frozenset()) for tombstone in self.all)
@@ -211,12 +214,12 @@ class ShardTombstones:
     def masks(
         self, index: SeriesIndex, measurement: str, numbers: Int64s, min_ns: int, max_ns: int
     ) -> Sequence[DeletionMask]:
-        """Tombstones that hide rows of some series within inclusive times; the lock of the index guards it."""
+        """Return the deletion masks for the given series and inclusive time range. Requires the index's lock."""
         tombstones = self.of(measurement)
         return deletion_masks(tombstones, numbers, index.select, min_ns, max_ns) if tombstones else ()
 
     def without_deleted(self, values: ValueTable, catalog: SeriesCatalog) -> ValueTable:
-        """The values, which must be in order, that no tombstone hides."""
+        """Return ``values``, which must be sorted, without the values deleted by tombstones."""
         hidden: Bools = np.zeros(len(values), np.bool_)
         for name, tombstones in self._by_measurement.items():
             for start, stop in values.bounds(catalog.fields.of(name)):

@@ -1,9 +1,9 @@
-"""Write-ahead log: makes writes durable before they are visible.
+"""The write-ahead log (WAL), which makes writes durable before they become visible.
 
-``group_commit`` collects the records that wait and appends them with one fdatasync; ``log`` writes, reads and removes
-the files; ``format`` is their bytes (docs/format/wal.md). Log files are removed when all their rows are in segments.
-``checkpoint`` remembers, for each shard, up to where that is so, and a start skips those records.
+``group_commit`` batches pending records and appends them with one fdatasync. ``log`` writes, reads and removes the
+files, and ``format`` defines their layout (see docs/format/wal.md). A WAL file is removed once all of its rows are
+flushed. ``checkpoint`` records how far each shard has been flushed, so that replay can skip those records.
 
-A crash leaves a torn record at the end, which is cut off. Damage before good records stops no start either: the file is
-kept in ``corrupt/`` and replaced by one with its good records.
+A crash can leave a torn record at the end of the WAL, which is truncated. Corruption elsewhere does not prevent startup
+either: the file is quarantined in ``corrupt/`` and replaced by a copy that contains its valid records.
 """

@@ -1,9 +1,9 @@
-"""Checkpoints: up to where in the log a shard's rows are in segments, so that a start need not replay them.
+"""WAL checkpoints, which record how far each shard has been flushed so that replay can skip those records.
 
-A checkpoint is a small file in the shard's directory: records of the shard before a position of the log are in segments
-or deleted. A start treats them as if they had been removed from the log. A checkpoint names its log by an id that is
-kept beside the log's files: with another log, or after records have moved, it is void. None is ever needed: without one
-everything is replayed, and meets the same rows in the segments.
+A checkpoint is a small file in the shard's directory. It holds a WAL position before which all of the shard's records
+are flushed or deleted. It also holds the WAL's ID, which is stored next to the WAL files, so the checkpoint is invalid
+for a different WAL or after records have moved. Checkpoints are only an optimization: without one, every record is
+replayed and deduplicated against the segments.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _ID_CHARS = 32
 
 
 class _Checkpoint(msgspec.Struct):
-    """Content of the file."""
+    """The JSON structure of a checkpoint file."""
 
     format: int
     log: str
@@ -35,9 +35,9 @@ class _Checkpoint(msgspec.Struct):
 
 
 def store_checkpoint(directory: Path, log_id: str, position: Position) -> None:
-    """Replace the checkpoint of a shard, whose records before ``position`` are all in durable files. Raises OSError.
+    """Record that all of a shard's WAL records before ``position`` are in durable files. Raises OSError.
 
-    Not synced: after a power cut there may be an older one or none, which only costs time.
+    The checkpoint is not synced. After a power failure it may be stale or missing, which only makes replay slower.
     """
     path = directory / CHECKPOINT_FILE
     temporary = path.with_name(path.name + durable_files.TEMPORARY_SUFFIX)
@@ -46,7 +46,7 @@ def store_checkpoint(directory: Path, log_id: str, position: Position) -> None:
 
 
 def load_checkpoint(directory: Path, log_id: str) -> Position | None:
-    """Position in this log before which the shard needs no replay; None without a valid checkpoint."""
+    """Return the WAL position from which the shard must be replayed, or None if it has no valid checkpoint."""
     try:
         found = decode_json((directory / CHECKPOINT_FILE).read_bytes(), _Checkpoint)
     except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
@@ -55,7 +55,7 @@ def load_checkpoint(directory: Path, log_id: str) -> Position | None:
 
 
 def remove_checkpoint(directory: Path) -> None:
-    """Remove the checkpoint, durably, because rows that were in segments are lost. Raises OSError."""
+    """Durably remove a shard's checkpoint, which is necessary when flushed rows are lost. Raises OSError."""
     path = directory / CHECKPOINT_FILE
     if path.exists():
         path.unlink()
@@ -63,17 +63,18 @@ def remove_checkpoint(directory: Path) -> None:
 
 
 def renew_log_id(wal_dir: Path) -> str:
-    """Give the log a new id, which makes all checkpoints void. Raises OSError."""
+    """Assign and return a new WAL ID, which invalidates all checkpoints. Raises OSError."""
     log_id = uuid.uuid4().hex
     durable_files.write_atomic(wal_dir / LOG_ID_FILE, log_id.encode())
     return log_id
 
 
 def open_checkpoints(wal_dir: Path, newest: int, shards: Collection[Path]) -> str:
-    """The id of the log, which gets a new one where it has none. Raises OSError.
+    """Return the ID of the WAL, assigning a new ID if it has no valid one. Raises OSError.
 
-    ``newest``: number of its newest file. ``shards``: their directories. A checkpoint beyond the newest file is about
-    files that are gone; their numbers will be given again, so all checkpoints become void then.
+    ``newest`` is the number of the newest WAL file, and ``shards`` lists the shard directories. A checkpoint beyond the
+    newest file refers to files that no longer exist. Their numbers will be reused, so the ID is renewed to invalidate
+    all checkpoints.
     """
     log_id = ""
     with contextlib.suppress(FileNotFoundError):

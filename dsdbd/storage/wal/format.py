@@ -1,8 +1,9 @@
-"""Format of the write-ahead log: headers, records, and how good records are found in a damaged file. Pure.
+"""The WAL file format: encoding and decoding of headers and records, and recovery from corruption.
 
-File: 16 bytes of header (magic, format, sequence number), then records. Record: u32 length of the body, u32 CRC-32 of
-length and body, body. All integers little endian. A body starts with a four-byte marker, so that reading can go on
-behind a damaged record. docs/format/wal.md describes it for other programs.
+A file has a 16-byte header (magic, format, sequence number) followed by records. A record consists of a u32 body
+length, a u32 CRC-32 of the length and body, and the body. All integers are little-endian. Each body starts with a
+four-byte marker, so that a reader can resynchronize after a corrupt record. docs/format/wal.md documents the format for
+external readers.
 """
 
 from __future__ import annotations
@@ -27,24 +28,24 @@ _FRAME = struct.Struct("<II")
 _MARKER = b"\xd5rec"
 _BODY = struct.Struct("<4sBQHH")
 _HOP = struct.Struct("<II4sBQ")
-"""A record up to its shard id."""
+"""The prefix of a record, up to and including its shard ID."""
 
 
 class RecordKind(enum.IntEnum):
-    """Kind of a record."""
+    """The type of a WAL record."""
 
     WRITE = 1
     """The payload is an encoded batch of the shard."""
     DROP = 2
-    """The shard was removed: its records before this one are void."""
+    """The shard was removed, so its earlier records must be ignored."""
     DELETE = 3
-    """The payload is tombstones, encoded as in a shard's file."""
+    """The payload is a list of tombstones, encoded as in a shard's tombstone file."""
 
 
 class Record(NamedTuple):
-    """One record; ``payload`` is empty for DROP.
+    """A WAL record. ``payload`` is empty for a DROP record.
 
-    The payload of a record that was read is a view of the file's bytes.
+    The payload of a record that was read from a file is a view of the file's bytes.
     """
 
     kind: RecordKind
@@ -54,10 +55,12 @@ class Record(NamedTuple):
 
 @dataclass(slots=True)
 class Damage:
-    """Damage in a log file.
+    """The corruption found in a WAL file.
 
-    ``torn_at``: offset of an unfinished record at the end, which a crash leaves. ``corrupt_at``: offsets of damaged
-    bytes in front of good ones, or of a damaged header. ``good``: begins and ends of stretches of good records.
+    Attributes:
+        torn_at: The offset of an incomplete final record, as left by a crash.
+        corrupt_at: The offsets of corrupt regions other than a torn final record, including a corrupt header.
+        good: The start and end offsets of the ranges of valid records.
     """
 
     torn_at: int | None = None
@@ -65,25 +68,25 @@ class Damage:
     good: list[tuple[int, int]] = field(default_factory=list, compare=False)
 
     def add_good(self, start: int, end: int) -> None:
-        """Add a good record behind the others."""
+        """Record the byte range of a valid record, extending the last range if the two are adjacent."""
         if self.good and self.good[-1][1] == start:
             self.good[-1] = (self.good[-1][0], end)
         else:
             self.good.append((start, end))
 
     def add_unreadable(self, offsets: tuple[int, ...]) -> None:
-        """Add bytes that the disk could not read; at the end of the file they are no torn record."""
+        """Record unreadable offsets as corruption. Even at the end of the file, they are not a torn record."""
         if offsets:
             self.corrupt_at = tuple(sorted({*self.corrupt_at, *offsets}))
 
 
 def encode_header(sequence: int) -> bytes:
-    """Header of the log file with this number."""
+    """Return the header of the WAL file with the given sequence number."""
     return _HEADER.pack(_MAGIC, _FORMAT, sequence)
 
 
 def encode_record(record: Record) -> list[bytes | memoryview]:
-    """The record as pieces to be written one after another; the payload is not copied."""
+    """Encode a record as a list of buffers to write in order. The payload is not copied."""
     database = record.key.database.encode()
     policy = record.key.policy.encode()
     head = _BODY.pack(_MARKER, record.kind, record.key.shard_id, len(database), len(policy)) + database + policy
@@ -93,10 +96,10 @@ def encode_record(record: Record) -> list[bytes | memoryview]:
 
 
 def read_records(data: memoryview, damage: Damage, *, last_file: bool) -> Iterator[tuple[int, Record]]:
-    """Offset and record of all that pass their check; ``damage`` is complete when the iteration ends.
+    """Yield the offset and content of each valid record. ``damage`` is complete once iteration finishes.
 
-    In the newest file a bad record that reaches the end of the file is a torn write. In older files, which were closed
-    in order, only a record cut off by the end of the file is.
+    In the newest file, any invalid record that is not followed by a valid one is treated as a torn write. Older files
+    were closed cleanly, so there only a truncated or zero-filled tail is treated as a torn write.
     """
     at = 0
     corrupt: list[int] = []
@@ -104,7 +107,7 @@ def read_records(data: memoryview, damage: Damage, *, last_file: bool) -> Iterat
     if header_good:
         at = HEADER_BYTES
     elif len(data) <= HEADER_BYTES or not any(data[:HEADER_BYTES]):
-        # A crash between creation and the first fsync.
+        # A crash occurred between the file's creation and its first fsync.
         damage.torn_at = 0
         return
     while at < len(data):
@@ -130,7 +133,7 @@ def read_records(data: memoryview, damage: Damage, *, last_file: bool) -> Iterat
 
 
 def _read_one(data: memoryview, at: int) -> tuple[Record | None, int | None]:
-    """The record at an offset, or None if it is damaged; and the offset behind it, None where its length is cut off."""
+    """Return the record at offset ``at`` (None if corrupt) and its end offset (None if the frame is truncated)."""
     body_at = at + _FRAME.size
     if body_at > len(data):
         return None, None
@@ -156,7 +159,7 @@ def read_record(data: bytes) -> Record:
 
 
 def decode_body(body: memoryview) -> Record:
-    """Decode a body whose checksum is right; raises CorruptData for a record that this version does not know."""
+    """Decode a record body whose checksum has been verified. Raises CorruptData for an unknown record type."""
     marker, kind, shard_id, database_bytes, policy_bytes = _BODY.unpack_from(body, 0)
     payload_at = _BODY.size + database_bytes + policy_bytes
     if marker != _MARKER or kind not in tuple(RecordKind) or payload_at > len(body):
@@ -167,9 +170,10 @@ def decode_body(body: memoryview) -> Record:
 
 
 def find_drops(data: memoryview) -> list[tuple[int, int]] | None:
-    """Offset and shard id of every DROP record, found by the lengths of the records without reading payloads.
+    """Return the offset and shard ID of every DROP record, skipping over payloads by their length.
 
-    None where the lengths do not lead from the header to the end exactly: then ``read_records`` is needed.
+    Returns None if the record lengths do not lead exactly to the end of the file. The caller must then use
+    ``read_records``.
     """
     if len(data) < HEADER_BYTES or data[:8] != _MAGIC + bytes([_FORMAT]):
         return None
@@ -188,7 +192,7 @@ def find_drops(data: memoryview) -> list[tuple[int, int]] | None:
 
 
 def _next_good(data: memoryview, start: int) -> int | None:
-    """Offset of the next record that passes its check."""
+    """Return the offset of the next record with a valid checksum, or None if there is none."""
     haystack = data.obj if isinstance(data.obj, bytes) and len(data.obj) == len(data) else bytes(data)
     marker_at = haystack.find(_MARKER, start + _FRAME.size)
     while marker_at >= 0:

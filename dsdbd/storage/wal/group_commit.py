@@ -1,4 +1,4 @@
-"""Group commit: records that wait together are appended to the log with one fdatasync."""
+"""Group commit, which appends all pending records to the WAL with a single fdatasync."""
 
 from __future__ import annotations
 
@@ -17,10 +17,13 @@ from dsdbd.storage.wal.log import SPACE_CHECK_S, LogWriter
 
 
 class PendingRecord(msgspec.Struct):
-    """A record on its way into the log.
+    """A record that is queued for the WAL.
 
-    ``batch``: the points of a WRITE record; ``fields``: their numbers, where they are known. ``deleted_from``: the
-    measurements of a DELETE record. ``done``: its result.
+    Attributes:
+        batch: The points of a WRITE record.
+        fields: The field IDs of the batch, if known.
+        deleted_from: The measurements affected by a DELETE record.
+        done: Completes when the record has been applied or has failed.
     """
 
     record: Record
@@ -31,18 +34,24 @@ class PendingRecord(msgspec.Struct):
 
 
 class GroupCommit:
-    """Appends records to the log and applies them; ``run`` is a thread of the store, any thread may call the rest.
+    """Appends queued records to the WAL in groups and then applies them.
 
-    ``accept`` gets a group of records before it is logged and returns those to log; it sets the result of the others.
-    ``apply`` makes a logged record visible, given the number of its log file and the offset behind it. Then the callers
-    get their results, and ``after_group`` is called. ``on_roll`` is called when a log file that ``roll_log`` wanted was
-    begun, or with the error.
+    ``run`` executes in a dedicated thread, and the other methods are thread-safe. After a failed fsync, the state of
+    the disk is unknown, so no more records are accepted.
 
-    After a failed fsync the content of the disk is unknown: ``report`` gets a sentence about it, ``on_failure`` the
-    error, and no record is taken any more.
+    Args:
+        accept: Validates a group before it is written, fails the rejected records, and returns the rest.
+        apply: Makes a written record visible, given its WAL file number and end offset.
+        after_group: Called after the futures of a group have been completed.
+        on_roll: Called after a rotation requested by ``roll_log``, with the error if it failed.
+        report: Called with a message for the operator if the WAL fails.
+        on_failure: Called with the error if the WAL fails.
 
-    ``queue_bytes``: size of the records that wait. ``groups``: number of groups appended. ``disk_full``: number of
-    groups that did not fit on the disk. ``committing``: held from ``accept`` until the group is applied.
+    Attributes:
+        queue_bytes: The total size of the queued records.
+        groups: The number of groups appended.
+        disk_full: The number of groups that failed because the disk was full.
+        committing: A lock that is held from ``accept`` until the group has been applied.
     """
 
     def __init__(
@@ -76,11 +85,10 @@ class GroupCommit:
         self._roll_wanted = False
 
     def submit(self, pending: PendingRecord, head_bytes: int = 0) -> bool:
-        """Queue a record. False, and nothing is queued, when it is a write and too many bytes wait already.
+        """Queue a record. Return False without queuing it if it is a write and a size limit is exceeded.
 
-        ``head_bytes``: memory of rows that are not in segments; they count with the queue. Raises ShardUnavailable
-        after a failure of the log, before ``open`` and after
-        ``close``.
+        ``head_bytes`` is the size of the unflushed rows, which counts towards the limit together with the queue. Raises
+        ShardUnavailable before ``open``, after ``close``, or after a WAL failure.
         """
         size = len(pending.record.payload)
         with self._work:
@@ -97,28 +105,28 @@ class GroupCommit:
         return True
 
     def roll_log(self) -> None:
-        """Have a new log file begun, because all rows of the others are in segments."""
+        """Request rotation to a new WAL file, so that the fully flushed older files can be removed."""
         with self._work:
             self._roll_wanted = True
             self._work.notify_all()
 
     def open(self) -> None:
-        """Take records from now on."""
+        """Start accepting records."""
         self._is_open = True
 
     def close(self) -> None:
-        """Take no more records, and end ``run`` when the queue is empty."""
+        """Stop accepting records, and make ``run`` return once the queue is empty."""
         with self._work:
             self._is_open = False
             self._work.notify_all()
 
     @property
     def failed(self) -> bool:
-        """Whether the log failed."""
+        """Whether the WAL has failed and no longer accepts records."""
         return self._failure is not None
 
     def run(self) -> None:
-        """Append groups until ``close``."""
+        """Run the commit loop until ``close`` is called and the queue is empty."""
         group: list[PendingRecord] | None = []
         try:
             while (group := self._next_group()) is not None:
@@ -130,7 +138,7 @@ class GroupCommit:
                 else:
                     self._log.check_space()
         except BaseException as error:
-            # Whatever it is: no caller may wait for ever on a dead thread.
+            # Catch everything, so that no caller waits indefinitely on a dead thread.
             self._fail(error, group or [])
 
     def _roll(self) -> None:
@@ -143,7 +151,10 @@ class GroupCommit:
             self._on_roll(None)
 
     def _next_group(self) -> list[PendingRecord] | None:
-        """Records that share the next fdatasync, none after a look at a full disk; None when the store is closing."""
+        """Wait for and return the next group of records, or None if the store is closing.
+
+        The group is empty if the thread woke only to rotate the WAL or to recheck a full disk.
+        """
         with self._work:
             if not self._queue and self._is_open and not self._roll_wanted:
                 self._work.wait(SPACE_CHECK_S if self._log.full else None)
@@ -158,7 +169,7 @@ class GroupCommit:
         return [pending for pending in group if pending.done.set_running_or_notify_cancel()]
 
     def _commit(self, group: Sequence[PendingRecord]) -> None:
-        """Log a group, make it visible, answer its callers; in this order."""
+        """Write a group to the WAL, apply its records, and then complete their futures."""
         accepted = self._accept(group)
         if not accepted:
             return

@@ -1,8 +1,8 @@
-"""The write-ahead log on disk: appending groups with one fdatasync, reading it back at start, deleting old files.
+"""WAL files on disk: appending record groups, replaying them at startup and deleting old files.
 
-A file that once failed an fsync is never synced again: the kernel may have dropped the pages it could not write and
-would report success. When the disk is full the log is rolled back to the last good offset and the file is left for
-good; any other failure of the log ends the store.
+A file is never synced again after a failed fsync, because the kernel may have dropped the unwritten pages and would
+report success. If the disk is full, the file is truncated to the last valid offset and never written again. Any other
+WAL failure is fatal to the store.
 """
 
 from __future__ import annotations
@@ -34,22 +34,22 @@ _SUFFIX = ".wal"
 
 
 _STALLED_S = 1.0
-"""An fdatasync that takes longer is reported, because writes of this node wait for it."""
+"""An append that takes longer than this is reported as a problem, because it blocks all writes on the node."""
 SPACE_CHECK_S = 1.0
-"""How often a full disk is checked for new space."""
+"""Interval at which a full disk is checked for free space."""
 _SPACE_BYTES = 16 << 20
-"""Free space from which on a full disk no longer counts as full."""
+"""A full disk is considered usable again once it has this much free space."""
 
 
 def is_disk_full(error: OSError) -> bool:
-    """Whether space, or the quota, has run out."""
+    """Return True if ``error`` indicates that disk space or the disk quota is exhausted."""
     return error.errno in FULL_ERRNOS
 
 
 class LogWriter:
-    """Appends records to the newest file of the log; used by one thread.
+    """Appends records to the newest WAL file. Only one thread may append.
 
-    ``sequence``: number of the newest file; the first append after a start or a roll creates the next one.
+    ``sequence`` is the number of the newest file. The first append after startup creates a new file.
     """
 
     def __init__(self, directory: Path, sequence: int, segment_bytes: int) -> None:
@@ -60,15 +60,15 @@ class LogWriter:
         self._good = 0
         self._began_s: float | None = None
         self.ends: list[int] = []
-        """Offsets in the newest file behind each of the records that were appended last."""
+        """The end offset, in the newest file, of each record in the last appended group."""
         self.full = ""
-        """Why the last records were refused; empty when they were taken, or when there is space again."""
+        """The disk-full error of the last append. Empty if that append succeeded or space has been freed since."""
 
     def append(self, records: list[Record]) -> int:
-        """Write records and make them durable; returns the number of the file they are in.
+        """Durably append records and return the number of the WAL file that contains them.
 
-        Raises DiskFull when space ran out, nothing is stored then; any other OSError means that the log cannot be
-        trusted any more.
+        Raises DiskFull if space runs out, in which case nothing is stored. Any other OSError means that the WAL can no
+        longer be trusted.
         """
         self._began_s = time.monotonic()
         try:
@@ -82,7 +82,7 @@ class LogWriter:
         return number
 
     def problems(self) -> list[str]:
-        """Why records are refused or wait now: no space, or a disk that does not answer. Any thread may call it."""
+        """Return messages about a full or unresponsive disk that is blocking writes. Thread-safe."""
         began_s = self._began_s
         waited_s = 0.0 if began_s is None else time.monotonic() - began_s
         found = [self.full] if self.full else []
@@ -91,7 +91,7 @@ class LogWriter:
         return found
 
     def check_space(self) -> None:
-        """Find out whether a full disk has space again, without waiting for the next record."""
+        """Clear the disk-full state if space has been freed, without waiting for the next append."""
         with contextlib.suppress(OSError):
             if self.full and space_of(self.directory).free >= _SPACE_BYTES:
                 self.full = ""
@@ -104,7 +104,7 @@ class LogWriter:
             written = 0
             while written < len(data):
                 written += os.pwrite(fd, memoryview(data)[written:], self._good + written)
-            # A crash before this line may keep any part of the group; nobody has been told that it is stored.
+            # A crash before this sync may persist any part of the group, which has not been acknowledged yet.
             os.fdatasync(fd)
         except OSError as error:
             if not is_disk_full(error):
@@ -121,18 +121,18 @@ class LogWriter:
 
     @property
     def fresh(self) -> bool:
-        """Whether the newest file was begun by this writer and holds no record."""
+        """Whether the newest file was created by this writer and contains no records."""
         return self._good == HEADER_BYTES
 
     def roll(self) -> None:
-        """Begin a new file, unless the newest is ``fresh``, so that the others can go. Raises OSError, DiskFull."""
+        """Rotate to a new file unless the current one is empty (``fresh``). Raises OSError or DiskFull."""
         if self._fd is not None and not self.fresh:
             os.close(self._fd)
             self._fd = None
         self._writable()
 
     def _writable(self) -> int:
-        """The descriptor of the file to append to; begins a new file where one is due."""
+        """Return the file descriptor to append to, creating a new file if a rotation is due."""
         if self._fd is not None and self._good >= self._segment_bytes:
             os.close(self._fd)
             self._fd = None
@@ -160,35 +160,35 @@ class LogWriter:
         return fd
 
     def _abandon(self, fd: int) -> None:
-        # If the truncation fails, records behind the good offset are either damaged or complete; both are allowed for a
-        # write whose caller got an error.
+        # If truncation fails, the records after the last valid offset are either corrupt or complete. Both outcomes are
+        # acceptable for a write that returned an error.
         with contextlib.suppress(OSError):
             os.ftruncate(fd, self._good)
         with contextlib.suppress(OSError):
             os.close(fd)
         self._fd = None
         if self._good == HEADER_BYTES:
-            # An empty file per refused write would pile up as long as the disk stays full.
+            # Otherwise, every rejected write would leave an empty file while the disk is full.
             with contextlib.suppress(OSError):
                 (self.directory / f"{self.sequence:08d}{_SUFFIX}").unlink()
 
     def close(self) -> None:
-        """Close the file; everything appended is durable already."""
+        """Close the current WAL file. All appended records are already durable."""
         if self._fd is not None:
             os.close(self._fd)
             self._fd = None
 
 
 def log_files(directory: Path) -> list[tuple[int, Path]]:
-    """The files of a log, oldest first."""
+    """Return the sequence number and path of each WAL file in a directory, oldest first."""
     files = [(int(path.stem), path) for path in directory.glob(f"*{_SUFFIX}") if path.stem.isdecimal()]
     return sorted(files)
 
 
 def remove_before(directory: Path, sequence: int) -> int:
-    """Delete the files numbered below ``sequence``, oldest first; returns their number.
+    """Delete the WAL files numbered below ``sequence`` and return how many were deleted.
 
-    Always the oldest first: a DROP record must not disappear before the records it makes void.
+    Files are deleted oldest first, because a DROP record must outlive the records that it invalidates.
     """
     removed = 0
     for number, path in log_files(directory):
@@ -202,11 +202,11 @@ def remove_before(directory: Path, sequence: int) -> int:
 
 
 Position = tuple[int, int]
-"""Number of a log file and offset of a record in it; positions are ordered as the records were written."""
+"""A WAL file number and a record offset within that file. Positions sort in write order."""
 
 
 def last_drops(directory: Path) -> dict[int, Position]:
-    """Shard id to the position of its last DROP record. Raises OSError where a file cannot be read."""
+    """Return the position of the last DROP record for each shard ID. Raises OSError if a file cannot be read."""
     found: dict[int, Position] = {}
     files = log_files(directory)
     for number, (sequence, path) in enumerate(files):
@@ -223,11 +223,11 @@ def last_drops(directory: Path) -> dict[int, Position]:
 def replay(
     directory: Path, report: Callable[[str], None], before_rewrite: Callable[[], object] = lambda: None
 ) -> Iterator[tuple[Position, Record]]:
-    """Every good record with its position, oldest first; one file at a time is in memory.
+    """Yield every valid WAL record with its position, oldest first, holding one file in memory at a time.
 
-    A torn record at the end is cut off. A file with damage before good records is kept in ``corrupt/`` and replaced by
-    one with the records that pass their check: ``report`` gets a sentence about it, and ``before_rewrite`` is called,
-    because the records get other positions. Raises OSError only where a file cannot be opened.
+    A torn final record is truncated. A file with other corruption is quarantined in ``corrupt/`` and replaced by a copy
+    with only its valid records. In that case, ``report`` receives a message, and ``before_rewrite`` is called first
+    because record positions change. Raises OSError only if a file cannot be opened.
     """
     files = log_files(directory)
     for number, (sequence, path) in enumerate(files):
@@ -245,7 +245,7 @@ def replay(
 
 
 def _cut_torn_end(path: Path, torn_at: int, size: int, report: Callable[[str], None]) -> None:
-    """Remove an unfinished record at the end, so that a later start does not take it for damage."""
+    """Truncate an incomplete final record, so that a later startup does not mistake it for corruption."""
     if torn_at < HEADER_BYTES:
         path.unlink()
         return
@@ -261,7 +261,7 @@ def _cut_torn_end(path: Path, torn_at: int, size: int, report: Callable[[str], N
 
 
 def _link_or_copy(path: Path, kept: Path, data: bytes) -> None:
-    """Keep a damaged file under another name: the file itself, because later more of it may be readable."""
+    """Preserve a corrupt file as ``kept``, preferably by hard link, because more of it may be readable later."""
     kept.unlink(missing_ok=True)
     try:
         os.link(path, kept)
@@ -280,7 +280,7 @@ def _quarantine(
     report: Callable[[str], None],
     before_rewrite: Callable[[], object],
 ) -> None:
-    """Keep the damaged file in ``corrupt/``, then replace it by its good records; after a crash both are repeated."""
+    """Quarantine a corrupt WAL file and rewrite it with its valid records. Safe to repeat after a crash."""
     kept = path.parent / CORRUPT_DIR / path.name
     offsets = ", ".join(str(offset) for offset in damage.corrupt_at[:5])
     try:
