@@ -261,7 +261,9 @@ class Store:
                 self._log.roll()
             self._trim_log()
         except (OSError, DiskFull) as error:
-            self._report(f"log files in {self._wal_dir} are left for the next start: {error}")
+            self._report(
+                f"cannot remove the WAL files in {self._wal_dir}; they are kept until the next startup: {error}"
+            )
 
     # --- writes
 
@@ -301,8 +303,8 @@ class Store:
         pending = PendingRecord(Record(RecordKind.WRITE, key, payload), batch)
         if not self._commits.submit(pending, 0 if is_admitted else self._flusher.head_bytes):
             self._counts["overloaded"] += 1
-            reason = next(iter(self._failures()), "the disk does not keep up with the writes")
-            raise Overloaded(f"storage holds as many unwritten points as it may: {reason}; retry later")
+            reason = next(iter(self._failures()), "the disk cannot keep up with the write rate")
+            raise Overloaded(f"storage has reached its memory limit for unflushed points: {reason}; retry later")
         return pending.done
 
     def open_shards(self, keys: Sequence[ShardKey]) -> dict[ShardKey, Exception]:
@@ -356,8 +358,8 @@ class Store:
             self.index.limit.note_removal(key.shard_id)
         except OSError as error:
             if is_disk_full(error):
-                raise DiskFull(f"the deletion cannot be stored: {shard.directory} is full") from error
-            raise ShardUnavailable(f"shard {key.shard_id} cannot delete: {error}; check the disk") from error
+                raise DiskFull(f"cannot store the delete: {shard.directory} is full") from error
+            raise ShardUnavailable(f"cannot delete from shard {key.shard_id}: {error}; check the disk") from error
 
     def _accept(self, group: Sequence[PendingRecord]) -> list[PendingRecord]:
         """Validate records before they are written to the WAL. Fail the invalid records and return the rest."""
@@ -535,11 +537,11 @@ class Store:
                 self._trim_failure = ""
             self._tombstone_collector.run_if_due()
         except Exception as error:  # the flusher thread must keep running
-            self._trim_failure = f"old log files or deletions cannot be removed in {self._wal_dir}: {error}"
+            self._trim_failure = f"cannot remove expired tombstones or old WAL files in {self._wal_dir}: {error}"
 
     def _after_roll(self, failure: Exception | None) -> None:
         if failure is not None:
-            self._trim_failure = f"no log file can be begun in {self._wal_dir}: {failure}"
+            self._trim_failure = f"cannot create a new WAL file in {self._wal_dir}: {failure}"
             return
         self._trim_wanted = True
         self._flusher.wake()

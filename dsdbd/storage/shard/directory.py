@@ -81,7 +81,10 @@ def find_shards(
             if key is None:
                 continue
             if key.shard_id in seen or directory_of(key) != directory:
-                message = f"shard directory {directory} says it is shard {key.shard_id} of {key.database!r}; ignored"
+                message = (
+                    f"ignoring shard directory {directory}: its metadata identifies it as shard {key.shard_id} of "
+                    f"{key.database!r}"
+                )
                 report(FileProblem(message, directory))
                 continue
             seen.add(key.shard_id)
@@ -95,7 +98,7 @@ def _read_info(directory: Path, report: Callable[[str], None]) -> ShardKey | Non
     except FileNotFoundError:
         # Empty directories are normal after a crash before the first segment was written.
         if any(directory.rglob("*.parquet")):
-            message = f"shard directory {directory} lacks {SHARD_INFO_FILE}; its points are not served"
+            message = f"shard directory {directory} is missing {SHARD_INFO_FILE}; its points are not served"
             report(FileProblem(message, directory))
         return None
     except (msgspec.MsgspecError, UnicodeDecodeError, OSError) as error:
@@ -315,7 +318,7 @@ class ShardDirectory:
     def open_numbered(self, path: Path, runs: Int64s) -> Segment:
         """Open a newly written segment and set the series ID of each run from ``runs``."""
         numbers = parse_segment_name(path.name)
-        assert numbers is not None, "the file has the name of a segment"
+        assert numbers is not None, "the file must have a segment name"
         segment = self.open(path, *numbers)
         segment.number_series(runs)
         return segment
@@ -356,7 +359,7 @@ class ShardDirectory:
             )
             self._report(Quarantined(message, kept, self._key.shard_id))
         except OSError as failure:
-            self._report(f"{error.message}; it could not be moved to {kept}: {failure}")
+            self._report(f"{error.message}; the file could not be moved to {kept}: {failure}")
 
     # --- tombstones and shard.json
 
@@ -373,7 +376,7 @@ class ShardDirectory:
         except (CorruptData, OSError) as error:
             if isinstance(error, OSError) and not is_unreadable(error):
                 raise
-            self.quarantine(path, CorruptData(f"deletions in {path} cannot be read: {error}"))
+            self.quarantine(path, CorruptData(f"tombstone file {path} cannot be read: {error}"))
             return ()
 
     def store_tombstones(self, tombstones: Sequence[Tombstone]) -> None:

@@ -62,7 +62,7 @@ class FileExchange:
             state = self._current_state()
             state.load(is_required=True)
             if state.dropped:
-                raise ShardUnavailable(f"shard {state.shard_id} was removed; nothing can be added to it")
+                raise ShardUnavailable(f"cannot add files to shard {state.shard_id}: the shard was removed")
             yield state
 
     @contextlib.contextmanager
@@ -177,7 +177,7 @@ def _check_file(path: Path, measurement: str, ranges: TimeRanges, sums: FileSums
     """
     with contextlib.closing(Segment(path, 0, 0)) as segment:
         if segment.measurement != measurement:
-            raise CorruptData(f"segment {path} is of measurement {segment.measurement!r}, not of {measurement!r}")
+            raise CorruptData(f"segment {path} belongs to measurement {segment.measurement!r}, not {measurement!r}")
         tags = segment.read_tags()
         if sums is not None:
             return BlockSums((ranges, ()), sums.grid, sums.file_digest)

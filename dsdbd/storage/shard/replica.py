@@ -207,7 +207,8 @@ class Replica:
             except DamagedBlock as error:
                 state.quarantine(snapshot.measurement, error)
                 raise ShardUnavailable(
-                    f"{error.message}; it was found while shard {self.shard.shard_id} was read; read again"
+                    f"{error.message}; the corruption was detected while reading shard {self.shard.shard_id}; "
+                    "retry the request"
                 ) from error
 
     def has_rows_outside(self) -> bool:
@@ -231,7 +232,7 @@ class Replica:
         two values have the same version, all replicas choose the same one. Raises OSError or ShardUnavailable.
         """
         versions = points.versions
-        assert versions is not None, "rows of another replica have versions"
+        assert versions is not None, "rows from another replica must have versions"
         if not len(points):
             return None
         low, high = int(points.time_ns.min()), int(points.time_ns.max())
@@ -241,13 +242,13 @@ class Replica:
                 try:
                     rows = np.flatnonzero(self._are_missing(points, versions, snapshot))
                 except DamagedBlock as error:
-                    assert snapshot is not None, "a damaged block belongs to a snapshot"
+                    assert snapshot is not None, "a corrupt block can only come from a snapshot"
                     state.quarantine(snapshot.measurement, error)
                     continue
             if not len(rows):
                 return None
             return points if len(rows) == len(points) else points.select(rows)
-        raise ShardUnavailable(f"shard {self.shard.shard_id} was removed; nothing can be compared with it")
+        raise ShardUnavailable(f"cannot compare rows with shard {self.shard.shard_id}: the shard was removed")
 
     def _are_missing(self, points: Points, versions: Int64s, snapshot: MeasurementSnapshot | None) -> Bools:
         tombstones = [tombstone for tombstone in self.tombstones() if tombstone.measurement == points.measurement]

@@ -247,7 +247,7 @@ class ShardState:
 
         The caller must hold ``merge_lock`` and ``files_lock``, must have flushed all rows, and must prevent inserts.
         """
-        assert not self.heads(), "rows in memory use the numbers of the old catalog"
+        assert not self.heads(), "in-memory rows use the series IDs of the old catalog"
         successor = ShardState(self._key, self.directory.path, self._resources, self.log_id, catalog, self.generations)
         with self.lock:
             self._is_retired = True
@@ -288,7 +288,9 @@ class ShardState:
     def _check_may_quarantine(self, error: CorruptData | DamagedBlock) -> None:
         """Leave a corrupt file to the current state, which finds it when the read is retried."""
         if self._is_retired:
-            raise ShardUnavailable(f"{error.message}; it was found while shard {self.shard_id} was read; read again")
+            raise ShardUnavailable(
+                f"{error.message}; the corruption was detected while reading shard {self.shard_id}; retry the request"
+            )
 
     # --- measurements and their in-memory rows
 
@@ -561,7 +563,7 @@ class ShardState:
     def quarantine(self, measurement: Measurement, error: DamagedBlock) -> None:
         """Remove a corrupt segment from the shard and move its file to ``corrupt/``."""
         segment = error.block
-        assert isinstance(segment, Segment), "memory is not damaged"
+        assert isinstance(segment, Segment), "an in-memory block cannot be corrupt"
         with self.lock:
             self._check_may_quarantine(error)
             if segment not in measurement.segments:

@@ -163,7 +163,7 @@ def decode_body(body: memoryview) -> Record:
     marker, kind, shard_id, database_bytes, policy_bytes = _BODY.unpack_from(body, 0)
     payload_at = _BODY.size + database_bytes + policy_bytes
     if marker != _MARKER or kind not in tuple(RecordKind) or payload_at > len(body):
-        raise CorruptData(f"log record of kind {kind} is unknown to this version")
+        raise CorruptData(f"WAL record type {kind} is not supported by this version")
     database = bytes(body[_BODY.size : _BODY.size + database_bytes]).decode()
     policy = bytes(body[_BODY.size + database_bytes : payload_at]).decode()
     return Record(RecordKind(kind), ShardKey(database, policy, shard_id), body[payload_at:])

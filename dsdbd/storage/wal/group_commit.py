@@ -93,8 +93,8 @@ class GroupCommit:
         size = len(pending.record.payload)
         with self._work:
             if self._failure is not None or not self._is_open:
-                reason = f"its log failed: {self._failure}" if self._failure is not None else "it is not open"
-                raise ShardUnavailable(f"storage does not take writes: {reason}")
+                reason = f"the WAL failed: {self._failure}" if self._failure is not None else "it is not open"
+                raise ShardUnavailable(f"storage cannot accept writes: {reason}")
             if pending.batch is not None:
                 too_many = self._queue and self.queue_bytes + size > self._settings.queue_max_bytes
                 if too_many or (head_bytes and head_bytes + self.queue_bytes > self._settings.head_hard_bytes):
@@ -199,5 +199,7 @@ class GroupCommit:
         self._report(f"write-ahead log in {self._log.directory} failed: {error}; the node must be restarted")
         for pending in waiting:
             if not pending.done.done():
-                pending.done.set_exception(OutcomeUnknown(f"write-ahead log failed: {error}; the points may be stored"))
+                pending.done.set_exception(
+                    OutcomeUnknown(f"write-ahead log failed: {error}; the points may or may not have been stored")
+                )
         self._on_failure(error)

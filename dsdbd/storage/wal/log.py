@@ -87,7 +87,10 @@ class LogWriter:
         waited_s = 0.0 if began_s is None else time.monotonic() - began_s
         found = [self.full] if self.full else []
         if waited_s > _STALLED_S:
-            found.append(f"the disk of {self.directory} has not answered for {waited_s:.0f}s; writes wait for it")
+            found.append(
+                f"the disk that holds {self.directory} has not responded for {waited_s:.0f}s; writes are blocked "
+                "until it does"
+            )
         return found
 
     def check_space(self) -> None:
@@ -154,7 +157,8 @@ class LogWriter:
             if not is_disk_full(error):
                 raise
             raise DiskFull(
-                f"write-ahead log cannot begin a file in {self.directory}: no space; writes resume when there is some"
+                f"cannot create a write-ahead log file in {self.directory}: no space left; writes resume when "
+                "space is freed"
             ) from error
         self._fd, self._good, self.sequence = fd, HEADER_BYTES, sequence
         return fd
@@ -257,7 +261,7 @@ def _cut_torn_end(path: Path, torn_at: int, size: int, report: Callable[[str], N
         finally:
             os.close(fd)
     except OSError as error:
-        report(f"log file {path}: an unfinished record of {size - torn_at} bytes could not be cut off: {error}")
+        report(f"WAL file {path}: cannot truncate an incomplete record of {size - torn_at} bytes: {error}")
 
 
 def _link_or_copy(path: Path, kept: Path, data: bytes) -> None:
@@ -290,12 +294,13 @@ def _quarantine(
         durable_files.write_atomic(path, [encode_header(sequence), *(data[start:end] for start, end in damage.good)])
     except OSError as error:
         report(
-            f"log file {path} is damaged at byte {offsets}: its {count} good records were read, but the file could "
-            f"not be set aside: {error}"
+            f"WAL file {path} is corrupt at byte {offsets}: its {count} valid records were read, but the file "
+            f"could not be quarantined: {error}"
         )
         return
     message = (
-        f"log file {path} is damaged at byte {offsets}: its {count} good records were kept, the damaged file is "
-        f"{kept}; repair restores the missing rows of shards that have other owners"
+        f"WAL file {path} is corrupt at byte {offsets}: its {count} valid records were kept and the original was "
+        f"quarantined as {kept}; anti-entropy repair will restore the missing rows of shards that have other "
+        "replicas"
     )
     report(Quarantined(message, kept))
