@@ -1,4 +1,4 @@
-"""Builds the compiled modules; everything else of the package is in pyproject.toml."""
+"""Build configuration for the compiled extensions. All other package metadata is in pyproject.toml."""
 
 from setuptools import Extension, setup
 
@@ -27,7 +27,7 @@ setup(
             depends=[f"{module.rpartition('/')[0]}/{header}" for header in headers],
             language="c++",
             extra_compile_args=["-std=c++17", "-O3", "-g0", "-ffp-contract=off"],
-            # Without a compiler or Python's headers the daemon runs with the same code in Python, and says so.
+            # Without a compiler or the Python headers, the daemon uses the pure Python fallbacks and reports this.
             optional=True,
         )
         for module, headers in HEADERS.items()

@@ -141,7 +141,7 @@ class CallPlan(msgspec.Struct, array_like=True, frozen=True):
 
     @property
     def counted_lead(self) -> int:
-        """The lead as earlier versions find it."""
+        """The number of extra buckets that earlier versions read: one per transformation that looks back."""
         return sum(transform.name not in _NO_LEAD_BUCKETS for transform in self.transforms)
 
 

@@ -1,4 +1,4 @@
-"""Schemas of measurements: fields with types, tag keys and estimated sizes, merged across shards and nodes."""
+"""Measurement schemas (field types, tag keys and size estimates) and their merging across shards and nodes."""
 
 from __future__ import annotations
 
@@ -25,11 +25,14 @@ _NOT_MIXED: Final[Mapping[str, frozenset[FieldType]]] = MappingProxyType({})
 
 
 class SubqueryColumns(msgspec.Struct, frozen=True):
-    """Properties of a subquery's columns that the types alone do not tell.
+    """The properties of a subquery's output columns, other than their types.
 
-    ``tags``: columns with values of tags. ``untyped``: columns without any value, and so without a type. ``hidden``:
-    columns that wildcards leave out. ``column_names``: names of all columns as in an answer. ``bucketed``: the rows are
-    aggregates, whose times are starts of buckets.
+    Attributes:
+        tags: The columns that hold tag values.
+        untyped: The columns that have no values and therefore no type.
+        hidden: The columns that wildcards exclude.
+        column_names: The names of all columns as they appear in a result.
+        bucketed: True if the rows are aggregates whose timestamps are bucket starts.
     """
 
     tags: frozenset[str] = frozenset()
@@ -40,10 +43,12 @@ class SubqueryColumns(msgspec.Struct, frozen=True):
 
 
 class MeasurementSchema(msgspec.Struct, frozen=True):
-    """Fields and tag keys of one measurement; ``extents`` estimate the number of rows and the times of its shards.
+    """The fields and tag keys of one measurement.
 
-    ``subquery`` is set for the output of a subquery, which has the name of the measurement it reads.
-    ``mixed_fields``: all types of each field whose values do not all convert to its type in ``fields``.
+    Attributes:
+        extents: The estimated row count and time range of each shard.
+        subquery: Set if this is the output schema of a subquery, which is named after the measurement that it reads.
+        mixed_fields: All types of each field that has values that cannot be converted to its type in ``fields``.
     """
 
     fields: Mapping[str, FieldType]
@@ -66,7 +71,7 @@ def mixed_fields_of(summary: MeasurementSummary) -> Mapping[str, frozenset[Field
 
 
 def merge_schema(first: MeasurementSchema, second: MeasurementSchema) -> MeasurementSchema:
-    """Union of two schemas."""
+    """Return the union of two schemas, resolving field type conflicts by type precedence."""
     if (first.subquery is None) is not (second.subquery is None):
         first, second = _as_stored(first), _as_stored(second)
     elif first.subquery is None and first.fields == second.fields and not (first.mixed_fields or second.mixed_fields):
@@ -88,7 +93,7 @@ def merge_schema(first: MeasurementSchema, second: MeasurementSchema) -> Measure
 
 
 def _as_stored(schema: MeasurementSchema) -> MeasurementSchema:
-    """Schema of a subquery as that of a stored measurement: columns with values of tags become tags."""
+    """Convert a subquery's schema to the form of a stored measurement, in which tag columns are tags."""
     if schema.subquery is None:
         return schema
     labels = schema.subquery.tags
@@ -112,7 +117,7 @@ def _merge_subquery_columns(
 
 
 def _merge_extents(extents: tuple[Extent, ...]) -> tuple[Extent, ...]:
-    """Reduce very many extents by merging neighbours in time."""
+    """Merge extents that are adjacent in time until their number is within the limit."""
     while len(extents) > _MAX_EXTENTS:
         ordered = sorted(extents, key=lambda extent: extent.min_ns)
         pairs = [ordered[at : at + 2] for at in range(0, len(ordered), 2)]
@@ -123,7 +128,7 @@ def _merge_extents(extents: tuple[Extent, ...]) -> tuple[Extent, ...]:
 
 
 def matching_names(names: Iterable[str], wanted: Iterable[str | re2._Regexp]) -> list[str]:
-    """Sorted names that equal a wanted name or match a wanted RE2 pattern."""
+    """Return the sorted names that equal one of the strings or match one of the RE2 patterns in ``wanted``."""
     wanted = list(wanted)
     exact = {item for item in wanted if isinstance(item, str)}
     patterns = [item for item in wanted if not isinstance(item, str)]
@@ -144,7 +149,7 @@ def matching_names(names: Iterable[str], wanted: Iterable[str | re2._Regexp]) ->
 def shard_schema(
     readers: Sequence[ShardReader], wanted: Iterable[str | re2._Regexp] | None = None
 ) -> dict[str, MeasurementSchema]:
-    """Schemas of the measurements in some shards; ``wanted`` limits them to names and compiled RE2 patterns."""
+    """Return the measurement schemas of the given shards, optionally filtered by names and RE2 patterns."""
     wanted = None if wanted is None else list(wanted)
     schemas: dict[str, MeasurementSchema] = {}
     for reader in readers:
@@ -193,7 +198,7 @@ class _WireWithTypes(_Wire, array_like=True, forbid_unknown_fields=True):
 
 
 def encode_schema(schema: Mapping[str, MeasurementSchema], *, with_mixed_fields: bool = True) -> bytes:
-    """Encode schemas as MessagePack. Versions before 0.3.0 cannot decode them ``with_mixed_fields``."""
+    """Encode schemas as MessagePack. ``with_mixed_fields`` must be False for peers older than version 0.3.0."""
 
     def wire(one: MeasurementSchema) -> _Wire:
         parts = dict(one.fields), sorted(one.tags), [(part.rows, part.min_ns, part.max_ns) for part in one.extents]
@@ -205,7 +210,7 @@ def encode_schema(schema: Mapping[str, MeasurementSchema], *, with_mixed_fields:
 
 
 def decode_schema(data: bytes) -> dict[str, MeasurementSchema]:
-    """Decode schemas from MessagePack; raises CorruptData."""
+    """Decode schemas from MessagePack. Raises CorruptData if the data is invalid."""
     try:
         wires = decode_msgpack(data, dict[str, _WireWithTypes])
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:

@@ -1,6 +1,6 @@
-"""Limits of one SELECT: ``[cluster] max-select-buckets``, ``max-select-series`` and ``max-select-point``.
+"""The per-query limits ``[cluster] max-select-buckets``, ``max-select-series`` and ``max-select-point``.
 
-Rules and texts are those of InfluxDB 1.6.7, except that it checks the points of a query every ten seconds only.
+The rules and error messages match InfluxDB 1.6.7, except that InfluxDB only checks the point limit every ten seconds.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ from dsdbd.query.shard_reader import ShardReader
 
 
 def limit_buckets(plan: SelectPlan, most: int) -> SelectPlan:
-    """Apply ``max-select-buckets`` to a plan; 0 allows any number.
+    """Apply ``max-select-buckets`` to a plan. A limit of 0 means unlimited.
 
-    A statement without a lower bound reads its last ``most`` buckets. Raises RequestError for a statement with a lower
-    bound and more buckets.
+    A statement without a lower time bound is restricted to its last ``most`` buckets. A statement with a lower bound
+    raises RequestError if it exceeds the limit.
     """
     if not most or not plan.interval_ns or not plan.calls or plan.max_ns < plan.min_ns:
         return plan
@@ -46,43 +46,43 @@ def check_series(plan: SelectPlan, source: tuple[str, str], readers: Iterable[Sh
 
 
 class PointBudget(msgspec.Struct):
-    """Number of values that the scans of one query have read on this node."""
+    """The number of values that the scans of one query have read on this node."""
 
     used: int = 0
 
     def take(self, points: int, most: int) -> None:
-        """Add read values; raises RequestError when the sum reaches ``most``."""
+        """Add ``points`` to the number of values read. Raises RequestError once the total reaches ``most``."""
         self.used += points
         if self.used >= most:
             raise RequestError(f"max-select-point limit exceeed: ({self.used}/{most})")
 
 
 class CountingReader(msgspec.Struct, frozen=True):
-    """A ShardReader that counts the values of its scans; ``most`` limits all scans that share the budget."""
+    """A ``ShardReader`` that counts scanned values and enforces the limit ``most`` on a shared budget."""
 
     reader: ShardReader
     budget: PointBudget
     most: int
 
     def measurements(self) -> list[str]:
-        """Names of the measurements that have points."""
+        """Return the names of the measurements that have points."""
         return self.reader.measurements()
 
     def summary(self, measurement: str) -> MeasurementSummary:
-        """Fields, tag keys and extents; without fields for an unknown measurement."""
+        """Return a measurement's fields, tag keys and extents. An unknown measurement has no fields."""
         return self.reader.summary(measurement)
 
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
-        """Series of a measurement that match the predicate; empty for an unknown measurement."""
+        """Return the series of a measurement that match the predicate, or an empty set if it is unknown."""
         return self.reader.series(measurement, predicate)
 
     def between(self, min_ns: int, max_ns: int) -> CountingReader | None:
-        """A reader of only the shards that may have rows within inclusive times; None without any."""
+        """Return a reader for the shards that may have rows in an inclusive time range, or None if there are none."""
         found = self.reader.between(min_ns, max_ns)
         return None if found is None else CountingReader(found, self.budget, self.most)
 
     def scan(self, request: ScanRequest) -> Iterator[Piece]:
-        """Rows in pieces; raises RequestError in place of the piece that exceeds the limit."""
+        """Yield the requested rows in chunks. Raises RequestError instead of yielding a chunk that hits the limit."""
         for piece in self.reader.scan(request):
             self.budget.take(len(piece) * max(len(piece.fields), 1), self.most)
             yield piece

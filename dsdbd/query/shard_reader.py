@@ -1,7 +1,7 @@
 """The interface through which queries read shards.
 
-A scan is described by one value, ``model.scan.ScanRequest``, for all readers: of stored shards (``storage.ShardSet``),
-one that counts what is read (``select_limits``), and the rows of subqueries (``execution.subquery_shard``).
+A ``model.scan.ScanRequest`` describes a scan for every implementation: stored shards (``storage.ShardSet``), the reader
+that enforces ``max-select-point`` (``select_limits``), and subquery results (``execution.subquery_shard``).
 """
 
 from __future__ import annotations
@@ -14,30 +14,30 @@ from dsdbd.model.scan import ManyRequest, MeasurementSummary, Piece, ScanRequest
 
 
 class ShardReader(Protocol):
-    """Reads one or several shards as one."""
+    """Read access to one or more shards, presented as a single shard."""
 
     def measurements(self) -> list[str]:
-        """Names of the measurements that have points."""
+        """Return the names of the measurements that have points."""
 
     def summary(self, measurement: str) -> MeasurementSummary:
-        """Fields, tag keys and extents; without fields for an unknown measurement."""
+        """Return a measurement's fields, tag keys and extents. An unknown measurement has no fields."""
 
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
-        """Series of a measurement that match the predicate; empty for an unknown measurement."""
+        """Return the series of a measurement that match the predicate, or an empty set if it is unknown."""
 
     def scan(self, request: ScanRequest) -> Iterator[Piece]:
-        """Rows in pieces; each series and time appears once."""
+        """Yield the requested rows in chunks. Each (series, timestamp) pair appears once."""
 
     def between(self, min_ns: int, max_ns: int) -> ShardReader | None:
-        """A reader of only the shards that may have rows within inclusive times; None without any."""
+        """Return a reader for the shards that may have rows in an inclusive time range, or None if there are none."""
 
 
 @runtime_checkable
 class JoiningReader(ShardReader, Protocol):
-    """A reader that is quick with many small measurements at once."""
+    """A ``ShardReader`` that can efficiently read many small measurements in one call."""
 
     def summaries(self, measurements: Sequence[str]) -> Iterable[tuple[str, MeasurementSummary]]:
-        """The summary of each measurement."""
+        """Return a (name, summary) pair for each of the given measurements."""
 
     def scan_many(self, request: ManyRequest) -> tuple[list[Piece], Mapping[str, ShardReader]]:
-        """Rows of small measurements, and for each measurement that has others a reader of these."""
+        """Return the rows of the small measurements, and a reader for each measurement that has remaining rows."""

@@ -1,7 +1,8 @@
-"""UTC offsets of whole arrays of times, and GROUP BY time buckets in local time.
+"""Vectorised UTC offset lookup, and GROUP BY time buckets in local time.
 
-``zoneinfo`` gives the offset of one time only. Changes of offset are found here by sampling it every few days and
-halving the step where two samples differ, for a block of years at a time; blocks are cached.
+``zoneinfo`` only returns the offset for one timestamp at a time. This module finds offset transitions by sampling the
+offset every few days and bisecting between samples that differ. Transitions are computed and cached in blocks of
+several years.
 """
 
 from __future__ import annotations
@@ -19,9 +20,9 @@ from dsdbd.model.columns import Int64s
 SECOND_NS = 1_000_000_000
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _BLOCK_S = 1 << 29
-"""Length of a block, about 17 years."""
+"""The length of a cached block of offset transitions in seconds, about 17 years."""
 _STEP_S = 3 * 86_400
-"""Distance of the samples: no zone has changed its offset and changed it back within so short a time."""
+"""The sampling interval. No time zone has ever changed its offset and changed it back within this time."""
 _CACHED_BLOCKS = 1024
 _CANDIDATES = 4096
 _INT64_LIMIT = 1 << 63
@@ -34,7 +35,7 @@ def _offset_s(zone: ZoneInfo, time_s: int) -> int:
 
 @lru_cache(maxsize=_CACHED_BLOCKS)
 def _offset_changes_of_block(name: str, number: int) -> tuple[list[int], list[int]]:
-    """Times in seconds at which an offset begins, from the start of the block on, and the offsets in seconds."""
+    """Return the start time of each UTC offset in a block of years, and the offsets, both in seconds."""
     zone = ZoneInfo(name)
     start = number * _BLOCK_S
     times, offsets = [start], [_offset_s(zone, start)]
@@ -70,7 +71,7 @@ def _offset_changes(name: str, low_s: int, high_s: int) -> tuple[Int64s, Int64s]
 
 
 def _offset_spans(name: str, first_ns: int, last_ns: int) -> list[tuple[int, int]]:
-    """Split a time range at the changes of the UTC offset, and return the first time and the offset of each part."""
+    """Split a time range at UTC offset transitions, and return the start time and offset of each span."""
     first_s, last_s = first_ns // SECOND_NS, last_ns // SECOND_NS
     spans: list[tuple[int, int]] = []
     for number in range(first_s // _BLOCK_S, last_s // _BLOCK_S + 1):
@@ -82,13 +83,13 @@ def _offset_spans(name: str, first_ns: int, last_ns: int) -> list[tuple[int, int
 
 
 def uniform_offset(first_ns: int, last_ns: int, interval_ns: int, offset_ns: int, name: str) -> int | None:
-    """Return the offset of the UTC buckets that equal the local buckets of all times from ``first_ns`` to ``last_ns``.
+    """Return the bucket offset at which UTC buckets coincide with the local buckets throughout a time range.
 
-    Return None if the UTC offset changes in or near the range, so that the buckets can differ in length.
+    Return None if the UTC offset changes in or near the range, in which case the buckets can differ in length.
     """
     if not name:
         return offset_ns
-    # The bucket of a time depends on the UTC offsets from the start of the previous bucket to its own end.
+    # A timestamp's bucket depends on the UTC offsets from the start of the previous bucket to the end of its own.
     low_ns, high_ns = first_ns - 2 * interval_ns, last_ns + interval_ns
     if low_ns < -_INT64_LIMIT or high_ns >= _INT64_LIMIT:
         return None
@@ -97,7 +98,7 @@ def uniform_offset(first_ns: int, last_ns: int, interval_ns: int, offset_ns: int
 
 
 def zone_offsets(name: str, times_ns: Int64s) -> Int64s:
-    """UTC offset at each time, int64[n] in ns; ``times_ns``: int64[n], ns since the epoch."""
+    """Return the UTC offset of the time zone ``name`` at each timestamp, in nanoseconds."""
     if len(times_ns) == 0:
         return np.zeros(0, dtype=np.int64)
     low_s, high_s = int(times_ns.min()) // SECOND_NS, int(times_ns.max()) // SECOND_NS
@@ -126,11 +127,11 @@ def is_aligned(name: str, first_s: int, last_s: int, step_s: int) -> bool:
 def bucket_bounds(
     times_ns: Int64s, interval_ns: int, offset_ns: int, name: str, *, ascending: bool = True
 ) -> tuple[Int64s, Int64s]:
-    """Start and exclusive end of the bucket of each time, int64[n] each; ``name`` "" means UTC.
+    """Return the start and the exclusive end of each timestamp's bucket. An empty ``name`` means UTC.
 
-    In local time a bucket is shorter or longer than the interval where the offset changes, as in InfluxDB 1.x: a start
-    moves by less than the interval only. Where a clock is set back, the bucket of a time may begin inside the previous
-    one; in ascending order the time then belongs to the previous one.
+    As in InfluxDB 1.x, a local bucket that contains an offset transition is shorter or longer than the interval, and a
+    bucket start is only moved by less than one interval. When the clock is set back, a timestamp's bucket may start
+    inside the previous bucket. In ascending order, the timestamp then belongs to the previous bucket.
     """
     if not name:
         starts = (times_ns - offset_ns) // interval_ns * interval_ns + offset_ns
@@ -147,11 +148,12 @@ def bucket_bounds(
 def bucket_boundaries(
     first_ns: int, last_ns: int, interval_ns: int, offset_ns: int, name: str, *, ascending: bool = True
 ) -> tuple[Int64s, Int64s]:
-    """Return the times from ``first_ns`` to ``last_ns`` at which the bucket changes, and the bucket from each time on.
+    """Return the timestamps from ``first_ns`` to ``last_ns`` at which the bucket changes, and each new bucket.
 
-    The result is two int64 arrays, ``edges`` and ``buckets``. ``edges`` ascends strictly and starts with ``first_ns``.
-    A time ``t`` with ``edges[i] <= t < edges[i + 1]`` is in the bucket that starts at ``buckets[i]``, as computed by
-    ``bucket_bounds``. Where a clock is set back, a bucket can differ from its edge and can occur a second time.
+    The result is two int64 arrays, ``edges`` and ``buckets``. ``edges`` is strictly ascending and starts with
+    ``first_ns``. A timestamp ``t`` with ``edges[i] <= t < edges[i + 1]`` is in the bucket that starts at
+    ``buckets[i]``, as computed by ``bucket_bounds``. When the clock is set back, a bucket's start can differ from its
+    edge, and a bucket can occur twice.
 
     The cost is proportional to the number of intervals in the range, which the caller must limit.
     """
@@ -187,13 +189,13 @@ def _local_bucket_bounds(times: Int64s, interval_ns: int, offset_ns: int, name: 
     ends = times + (interval_ns - into)
     end_offsets = zone_offsets(name, ends)
     moved = zone - end_offsets
-    # Skipped local time belongs to the next bucket: an end moves back only if the offset is the same there.
+    # Skipped local time belongs to the next bucket, so an end only moves back if the offset is unchanged there.
     holds = (moved > 0) | ((moved < 0) & (zone_offsets(name, ends + moved) == end_offsets))
     return starts, np.where(holds & (np.abs(moved) < interval_ns), ends + moved, ends)
 
 
 def list_bucket_starts(first_ns: int, last_ns: int, interval_ns: int, name: str) -> Int64s:
-    """Return the starts of the buckets from the bucket that starts at ``first_ns`` up to ``last_ns``; int64."""
+    """Return all bucket starts from ``first_ns``, which must itself be a bucket start, up to ``last_ns``."""
     if first_ns > last_ns:
         return np.zeros(0, dtype=np.int64)
     if uniform_offset(first_ns, last_ns, interval_ns, 0, name) is not None:
@@ -220,7 +222,7 @@ def list_bucket_starts(first_ns: int, last_ns: int, interval_ns: int, name: str)
 
 
 def offset_texts(name: str, times_ns: Int64s) -> tuple[Int64s, Any]:
-    """Local times, int64[n] in ns, and the offset of each as RFC3339 writes it: ``Z``, ``+02:00``; bytes."""
+    """Return the local time of each timestamp in nanoseconds, and its RFC 3339 offset suffix (``Z``, ``+02:00``)."""
     offsets = zone_offsets(name, times_ns)
     distinct, place = np.unique(offsets, return_inverse=True)
     return times_ns + offsets, np.array([_offset_text(int(one)) for one in distinct])[place]

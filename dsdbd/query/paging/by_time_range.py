@@ -27,7 +27,7 @@ class _SliceWidth(msgspec.Struct):
     dense_rows: int = 0
 
     def slice_end(self, at: int, until: int) -> int:
-        """Shorten a slice from ``at`` to ``until``, which may be before ``at``, to the maximum length."""
+        """Shorten the slice from ``at`` to ``until`` (in either direction) to the maximum and return its end."""
         if self.max_width_ns is None or abs(until - at) < self.max_width_ns:
             return until
         return at + self.max_width_ns - 1 if until > at else at - self.max_width_ns + 1

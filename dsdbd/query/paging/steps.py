@@ -90,7 +90,7 @@ class RowEstimate:
         return self._total[at - 1] + share * (self._total[at] - self._total[at - 1])
 
     def slice_end(self, from_ns: int, rows: float, *, ascending: bool) -> int:
-        """Last time of a slice from ``from_ns`` with about this many rows, or of all rows if fewer remain."""
+        """Return the inclusive end of a slice from ``from_ns`` that holds up to about ``rows`` rows."""
         if ascending:
             end_row = self._rows_before(from_ns) + rows
             return (
@@ -100,7 +100,7 @@ class RowEstimate:
         return self.min_ns if end_row <= 0 else min(max(self._time_of_row(end_row), self.min_ns), from_ns)
 
     def _time_of_row(self, rows: float) -> int:
-        """Time before which there are this many rows; ``rows`` is more than 0 and less than the total."""
+        """Return the timestamp preceded by about ``rows`` rows, which must be between 0 and the total."""
         at = bisect_left(self._total, rows)
         left, right = self._times[at - 1], self._times[at]
         step = self._total[at] - self._total[at - 1]

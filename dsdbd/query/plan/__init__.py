@@ -1,14 +1,12 @@
-"""Query planner: a statement and the schemas of its sources become a plan, with the rules and texts of InfluxDB 1.x.
+"""The query planner, which turns a statement and its source schemas into a plan, following InfluxDB 1.x.
 
-Everything here is a pure function of its arguments. ``validation`` and ``call_validation`` refuse what InfluxDB
-refuses, before any data is read. ``sources`` resolves databases, retention policies and measurements. ``planner``
-builds the plan, with the help of ``select_list`` (wildcards and column names), ``calls`` (arguments and types of
-functions) and ``conditions`` (a WHERE becomes a predicate on tags, for the index, and a filter of rows). ``deletion``
-plans DELETE and DROP SERIES.
+All functions are pure. ``validation`` and ``call_validation`` reject the statements that InfluxDB rejects, before any
+data is read. ``sources`` resolves databases, retention policies and measurements. ``planner`` builds the plan using
+``select_list`` (wildcards and column names), ``calls`` (function arguments and types) and ``conditions`` (which splits
+WHERE into a tag predicate for the index and a row filter). ``by_types`` handles fields whose type differs between
+measurements, and ``deletion`` plans DELETE and DROP SERIES.
 
-Subqueries are planned twice (``subqueries``): names are resolved from the innermost statement outwards, because the
-columns of a subquery are the fields of the outer statement; then plans are built from the outermost inwards, because a
-subquery inherits time range, GROUP BY and order (``subquery_scope``).
-
-``prepared`` binds a finished plan to other times and tag values, for dashboards that repeat a statement.
+Subqueries are planned in two passes (``subqueries``). Names are resolved from the innermost statement outwards, because
+a subquery's columns are the fields of the outer statement. Plans are then built from the outermost statement inwards,
+because a subquery inherits the time range, GROUP BY and sort order (``subquery_scope``).
 """

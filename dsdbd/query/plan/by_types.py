@@ -38,14 +38,17 @@ _MAX_WARNED_FIELDS: Final = 5
 
 
 class TypedPlans(NamedTuple):
-    """The plans of a statement, one per class of measurements, and a warning about omitted values or ""."""
+    """The plans of a statement, one per type-compatible set of measurements, and any warning about omitted values."""
 
     plans: list[NestedPlan]
     warning: str = ""
 
 
 def plan_by_types(select: ast.Select, schemas: Schemas, now_ns: int, times: Sequence[TimePart] = ()) -> TypedPlans:
-    """Plan a SELECT, with or without subqueries, as ``plan_select`` does. ``times``: its ``time_parts``, if known."""
+    """Plan a SELECT, with or without subqueries, once per set of measurements with compatible field types.
+
+    ``times`` is the result of ``time_parts`` for the statement, if the caller has already computed it.
+    """
     if has_subqueries(select):
         resolved = resolve_select(select, schemas, now_ns)
         whole = build_plans(resolved)
@@ -75,7 +78,7 @@ def _ambiguous_names(schema: MeasurementSchema) -> set[str]:
 
 
 def _own_kind(name: str, schema: MeasurementSchema, whole: MeasurementSchema) -> str | None:
-    """Return the type of a name in some measurements, or None if they lack it; numbers get the type in ``whole``."""
+    """Return the type of a field or tag in ``schema``, or None if absent. Numbers take their type in ``whole``."""
     kind, common = schema.fields.get(name), whole.fields.get(name)
     if kind is not None:
         return common.value if common is not None and can_cast(kind, common) else kind.value
@@ -85,10 +88,10 @@ def _own_kind(name: str, schema: MeasurementSchema, whole: MeasurementSchema) ->
 
 
 class _Retyping:
-    """Marks each reference of a select list that can use the type in ``own`` instead of the common type.
+    """Rewrites a select list so that references use their type in ``own`` instead of the common type, if possible.
 
-    Other references keep the common type, so that ``mean(value)`` has no result for a measurement of strings.
-    ``marked``: the name and the aggregate ("" for none) of each marked reference.
+    Other references keep the common type, so that ``mean(value)`` returns nothing for a measurement in which ``value``
+    is a string. ``marked`` holds the name and the aggregate ("" for none) of each rewritten reference.
     """
 
     def __init__(self, planner: Planner, own: Mapping[str, str]) -> None:
@@ -115,7 +118,7 @@ class _Retyping:
         return expr
 
     def _kind(self, ref: ast.VarRef) -> str | None:
-        """Return the own type of a reference, or None if it has none or a cast excludes it."""
+        """Return the measurement-specific type of a reference, or None if there is none or a cast excludes it."""
         kind = self._own.get(ref.name)
         return kind if ref.type is None or (ref.type == "field" and kind != _TAG) else None
 
@@ -144,9 +147,9 @@ def _mark_argument(expr: ast.Expr) -> tuple[ast.VarRef, ast.Expr]:
 
 
 class _Level:
-    """The statement or one of its subqueries.
+    """The type usage of one nesting level: the top-level statement or one of its subqueries.
 
-    ``uses``: by ambiguous name and type, the aggregates that accept the type ("" for a plain column).
+    ``uses`` maps each ambiguous name and type to the aggregates that accept that type ("" for a plain column).
     """
 
     def __init__(self, planner: Planner) -> None:
@@ -169,7 +172,7 @@ class _Level:
         }
 
     def omitted(self) -> Iterator[tuple[str, str, list[str]]]:
-        """Yield measurement, field and types of the values that the statement accepts but does not read."""
+        """Yield (measurement, field, types) for values that the statement could use but omits because of their type."""
         by_name: dict[str, MeasurementSchema] = {}
         for _, name, schema in self.planner.measurements:
             by_name[name] = merge_schema(by_name[name], schema) if name in by_name else schema
@@ -191,7 +194,7 @@ def _has_other_kind(schema: MeasurementSchema, name: str, kind: str) -> bool:
 
 
 def _classes(levels: Sequence[_Level]) -> list[set[str]]:
-    """Partition the measurement names. Raises RequestError if there are too many classes."""
+    """Partition the measurement names into type-compatible classes. Raises RequestError if there are too many."""
     # The key of a measurement lists the positions of its schemas in ``sources``.
     sources: list[tuple[int, MeasurementSchema]] = []
     keys: dict[str, tuple[int, ...]] = {}
@@ -213,7 +216,7 @@ def _classes(levels: Sequence[_Level]) -> list[set[str]]:
 
 
 def _signature(levels: Sequence[_Level], found: Sequence[tuple[int, MeasurementSchema]]) -> dict[object, object]:
-    """Return the properties on which the measurements of a class must agree, if they have them."""
+    """Return the subquery levels and field types on which all measurements in a class must agree."""
     numbers = sorted({number for number, _ in found})
     # The column types of different subqueries can differ once each is planned for its class.
     signature: dict[object, object] = {"levels": numbers}
@@ -224,7 +227,7 @@ def _signature(levels: Sequence[_Level], found: Sequence[tuple[int, MeasurementS
 
 
 def _matching_class(classes: list[tuple[dict[object, object], set[str]]], signature: dict[object, object]) -> set[str]:
-    """Return the names of the first class that agrees with a signature, adding a class if none does."""
+    """Return the measurement names of the first class that matches a signature, adding a class if none does."""
     for agreed, names in classes:
         if all(agreed.get(key, value) == value for key, value in signature.items()):
             agreed.update(signature)
@@ -243,7 +246,7 @@ def _merged(schemas: Iterable[MeasurementSchema]) -> MeasurementSchema:
 
 
 def _narrowed(resolved: ResolvedSelect, names: Collection[str]) -> ResolvedSelect:
-    """Return the statement for one class of measurements, with the same columns."""
+    """Restrict a resolved statement to one class of measurements, keeping the same columns."""
     inner = tuple(_narrowed(one, names) for one in resolved.inner)
     planner = resolved.planner.narrowed(names, [one.planner.schema() for one in inner])
     if planner.measurements:

@@ -1,4 +1,4 @@
-"""Validates the arguments of functions, with the error texts of InfluxDB 1.x."""
+"""Validation of function arguments, with the error messages of InfluxDB 1.x."""
 
 from __future__ import annotations
 
@@ -16,10 +16,12 @@ COLUMN_NODES = frozenset({ast.VarRef, ast.Wildcard, ast.RegexLiteral})
 
 
 class SelectListSummary(msgspec.Struct):
-    """Facts about a select list, collected while its columns are checked.
+    """The properties of a select list, collected while its columns are validated.
 
-    ``functions``: number of calls, nested ones included. ``top_or_bottom``: name of a ``top`` or ``bottom`` among them.
-    ``inherited``: the interval is that of the outer statement.
+    Attributes:
+        inherited: True if the GROUP BY time interval is inherited from the outer statement.
+        functions: The number of calls, including nested calls.
+        top_or_bottom: "top" or "bottom" if the list contains that call, otherwise "".
     """
 
     has_interval: bool
@@ -34,7 +36,7 @@ class SelectListSummary(msgspec.Struct):
 
 
 def check_argument_count(name: str, got: int, least: int, most: int | None = None) -> None:
-    """Raise RequestError for a wrong number of arguments."""
+    """Raise RequestError if a function is called with the wrong number of arguments."""
     if most is None and got != least:
         raise RequestError(f"invalid number of arguments for {name}, expected {least}, got {got}")
     if most is not None and not least <= got <= most:
@@ -44,7 +46,7 @@ def check_argument_count(name: str, got: int, least: int, most: int | None = Non
 
 
 def check_field_argument(name: str, arg: ast.Expr, summary: SelectListSummary) -> None:
-    """Raise RequestError unless the argument is a field or a wildcard, which stands for many calls."""
+    """Raise RequestError unless the argument is a field, or a wildcard or regex that expands to several calls."""
     if type(arg) not in COLUMN_NODES:
         raise RequestError(f"expected field argument in {name}()")
     if type(arg) is not ast.VarRef:
@@ -52,7 +54,7 @@ def check_field_argument(name: str, arg: ast.Expr, summary: SelectListSummary) -
 
 
 def check_top_bottom(call: ast.Call, summary: SelectListSummary) -> None:
-    """Validate ``top`` and ``bottom``."""
+    """Validate the arguments of a ``top`` or ``bottom`` call."""
     name, args = call.name, call.args
     if summary.top_or_bottom:
         raise RequestError(f"selector function {summary.top_or_bottom}() cannot be combined with other functions")
@@ -78,7 +80,7 @@ def check_top_bottom(call: ast.Call, summary: SelectListSummary) -> None:
 
 
 def check_sample(args: tuple[ast.Expr, ...], summary: SelectListSummary) -> None:
-    """Validate ``sample``."""
+    """Validate the arguments of a ``sample`` call."""
     check_argument_count("sample", len(args), 2)
     size = args[1]
     if not isinstance(size, ast.IntegerLiteral):
@@ -89,7 +91,7 @@ def check_sample(args: tuple[ast.Expr, ...], summary: SelectListSummary) -> None
 
 
 def check_integral(args: tuple[ast.Expr, ...], summary: SelectListSummary) -> None:
-    """Validate ``integral``."""
+    """Validate the arguments of an ``integral`` call."""
     check_argument_count("integral", len(args), 1, 2)
     if len(args) == 2:
         unit = args[1]
@@ -102,7 +104,7 @@ def check_integral(args: tuple[ast.Expr, ...], summary: SelectListSummary) -> No
 
 
 def check_forecast(call: ast.Call, summary: SelectListSummary, check_inner: Callable[[ast.Expr], None]) -> None:
-    """Validate ``holt_winters`` and ``holt_winters_with_fit``; ``check_inner`` validates the aggregate in it."""
+    """Validate a ``holt_winters`` or ``holt_winters_with_fit`` call, using ``check_inner`` for its aggregate."""
     name, args = call.name, call.args
     check_argument_count(name, len(args), 3)
     count, season = args[1], args[2]
@@ -123,7 +125,7 @@ def check_forecast(call: ast.Call, summary: SelectListSummary, check_inner: Call
 
 
 def check_indicator(call: ast.Call, summary: SelectListSummary) -> None:
-    """Validate the arguments of moving averages and market indicators."""
+    """Validate the arguments of a moving average or technical analysis function."""
     name, args = call.name, call.args
     check_argument_count(name, len(args), 2, 3 if name in KAUFMAN_INDICATORS else 4)
     period = args[1]

@@ -1,4 +1,4 @@
-"""Plans the functions of a select list: their arguments, and their input and output types."""
+"""Planning of the function calls in a select list, including their arguments and their input and result types."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ def add_top_bottom_columns(fields: tuple[ast.Field, ...]) -> tuple[ast.Field, ..
 def plan_aggregate(
     name: str, ref: Ref, call: ast.Call, transforms: list[Transform], ref_of: Callable[[ast.VarRef], Ref], now_ns: int
 ) -> CallPlan:
-    """Plan an aggregate; ``now_ns`` seeds a sample.
+    """Plan an aggregate call. ``now_ns`` is used as the random seed for ``sample``.
 
-    A field named inside ``top`` does not separate points, as in InfluxDB 1.x: all of them are in one group.
+    As in InfluxDB 1.x, only the tag arguments of ``top`` and ``bottom`` partition the points; field arguments do not.
     """
     last = call.args[-1] if len(call.args) > 1 else None
     lead = sum(map(_lead_of, transforms))
@@ -58,7 +58,7 @@ def plan_aggregate(
 
 
 def _lead_of(transform: Transform) -> int:
-    """Number of values before the time range that a transformation needs for the first value in it."""
+    """Return how many values before the time range a transformation needs to produce its first result."""
     if transform.name in FORECASTS or transform.name == "cumulative_sum":
         return 0
     if transform.name in INDICATORS:
@@ -67,7 +67,7 @@ def _lead_of(transform: Transform) -> int:
 
 
 def plan_transform(call: ast.Call) -> Transform:
-    """Plan a transformation."""
+    """Build the ``Transform`` for a transformation call from its name and literal arguments."""
     numbers = [
         arg.value_ns if isinstance(arg, ast.DurationLiteral) else arg.value
         for arg in call.args[1:3]
@@ -83,7 +83,7 @@ def plan_transform(call: ast.Call) -> Transform:
 
 
 def check_input_type(call: CallPlan) -> CallPlan:
-    """Return the call; raises RequestError if a function does not accept the type of its values."""
+    """Return the call unchanged, or raise RequestError if one of its functions does not accept the field's type."""
     function = unsupported_step(call)
     if function:
         accepted = "a float, integer or boolean" if function in ("min", "max") else "a float or integer"
@@ -106,7 +106,7 @@ def unsupported_step(call: CallPlan) -> str:
 
 
 def call_type(call: CallPlan) -> FieldType:
-    """Type of a call's result, after its transformations."""
+    """Return the result type of a call after its transformations."""
     kind = call.ref.field_type if call.function == "raw" else result_type(call.function, call.ref.field_type)
     for transform in call.transforms:
         if transform.name == "elapsed":
@@ -117,7 +117,7 @@ def call_type(call: CallPlan) -> FieldType:
 
 
 def known_call_type(call: CallPlan) -> FieldType | None:
-    """Type of a call's result; None where it is that of the values, and no source has the field."""
+    """Return the result type of a call, or None if it depends on the type of a field that no source has."""
     if call.ref.type != "unknown":
         return call_type(call)
     possible = {

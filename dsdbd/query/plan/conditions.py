@@ -1,4 +1,4 @@
-"""Splits a WHERE without time into a predicate on tags, for the index, and a filter of rows for the rest."""
+"""Splits the non-time part of a WHERE clause into a tag predicate for the index and a row filter."""
 
 from __future__ import annotations
 
@@ -16,14 +16,18 @@ from dsdbd.query.schema import MeasurementSchema
 
 NO_SERIES = AnyOf(())
 _NO_VALUE = MathCall("abs", [Lit("")])
-"""An operand without a value in any row: every comparison with it is false."""
+"""An operand that has no value in any row, so every comparison with it is false."""
 _WITHOUT_ROW_VALUE = frozenset({ast.DurationLiteral, ast.TimeLiteral})
 _COMPARISONS = frozenset({"=", "!=", "<", "<=", ">", ">=", "=~", "!~"})
 _MIRRORED = {"<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
 
 class RowCondition(msgspec.Struct, frozen=True):
-    """``predicate`` selects series, ``filter`` selects their rows (None: all); ``fields``: names the filter reads."""
+    """A WHERE condition split for one measurement.
+
+    ``predicate`` selects series, and ``filter`` selects rows within them (None selects all rows). ``fields`` lists the
+    fields that the filter reads.
+    """
 
     predicate: TagPredicate = EVERY_SERIES
     filter: Expr | None = None
@@ -31,9 +35,10 @@ class RowCondition(msgspec.Struct, frozen=True):
 
 
 def split_row_condition(condition: ast.Expr | None, schema: MeasurementSchema) -> RowCondition:
-    """Split a condition for one measurement.
+    """Split a condition into a tag predicate and a row filter for one measurement.
 
-    A name that is a field means the field; every other name means a tag, known or not, as in InfluxDB 1.x.
+    As in InfluxDB 1.x, a name refers to a field if the measurement has such a field. Any other name refers to a tag,
+    even if no such tag exists.
     """
     if condition is None:
         return RowCondition()
@@ -55,9 +60,10 @@ def split_row_condition(condition: ast.Expr | None, schema: MeasurementSchema) -
 
 
 def without_absent_fields(condition: ast.Expr, schema: MeasurementSchema, whole: MeasurementSchema) -> ast.Expr:
-    """Make each comparison false whose name is a field in ``whole``, but neither a field nor a tag in ``schema``.
+    """Replace with false each comparison of a field that exists in ``whole`` but is absent from ``schema``.
 
-    Such a name would otherwise be an empty tag, and ``status != 'ok'`` would match every point of the measurement.
+    The name would otherwise be treated as an empty tag, and ``status != 'ok'`` would match every point of the
+    measurement.
     """
 
     def is_absent(expr: ast.Expr) -> bool:
@@ -71,7 +77,7 @@ def without_absent_fields(condition: ast.Expr, schema: MeasurementSchema, whole:
 
 
 def with_field_casts(condition: ast.Expr, names: Collection[str]) -> ast.Expr:
-    """Add ``::field`` to these names where they are compared."""
+    """Add a ``::field`` cast to each comparison operand that is one of ``names``."""
 
     def cast(expr: ast.Expr) -> ast.Expr:
         if type(expr) is ast.VarRef and expr.type is None and expr.name in names:
@@ -93,9 +99,9 @@ def _rewrite_comparisons(expr: ast.Expr, rewrite: Callable[[ast.BinaryExpr], ast
 
 
 def tags_only_predicate(condition: ast.Expr | None) -> TagPredicate:
-    """Predicate of a condition in which every name is a tag, as in SHOW statements.
+    """Convert a condition to a tag predicate, treating every name as a tag, as SHOW statements do.
 
-    Raises RequestError for a comparison that tags do not support.
+    Raises RequestError if the condition has a comparison that tags do not support.
     """
     if condition is None:
         return EVERY_SERIES
@@ -120,7 +126,7 @@ def _is_tag(expr: ast.Expr, schema: MeasurementSchema) -> bool:
 
 
 def _tag_predicate(expr: ast.Expr, schema: MeasurementSchema) -> TagPredicate | None:
-    """Predicate equal to ``expr``; None if it needs fields, or compares two tags."""
+    """Convert ``expr`` to an equivalent tag predicate, or return None if it uses fields or compares two tags."""
     if type(expr) is ast.BinaryExpr:
         op, lhs, rhs = expr.op, expr.lhs, expr.rhs
         if op in ("AND", "OR"):
@@ -140,7 +146,10 @@ def _tag_predicate(expr: ast.Expr, schema: MeasurementSchema) -> TagPredicate | 
 
 
 def _tag_comparison(op: str, key: str, value: ast.Expr) -> TagPredicate | None:
-    """Tags support equality and regex with constants; every other comparison matches no series."""
+    """Convert a tag comparison to a predicate, or return None if the tag is compared with another column.
+
+    Tags only support equality and regex matches against constants. Any other comparison matches no series.
+    """
     if type(value) is ast.StringLiteral and op in ("=", "!="):
         return TagEquals(key, value.value, op == "!=")
     if type(value) is ast.RegexLiteral and op in ("=~", "!~", "=", "!="):
@@ -149,7 +158,7 @@ def _tag_comparison(op: str, key: str, value: ast.Expr) -> TagPredicate | None:
 
 
 def constant(expr: ast.Expr) -> Lit | None:
-    """Convert a literal into a constant; None for any other expression."""
+    """Convert a literal to a plan constant, or return None for any other expression."""
     match expr:
         case ast.NumberLiteral(value) | ast.IntegerLiteral(value) | ast.StringLiteral(value):
             return Lit(value)
@@ -183,7 +192,7 @@ def _row_expr(expr: ast.Expr, schema: MeasurementSchema) -> Expr:
 
 
 def _operand(expr: ast.Expr, other: ast.Expr, schema: MeasurementSchema) -> Expr:
-    """Durations and times have no value in a row; next to another operand they count as false."""
+    """Convert an operand for a row filter. A duration or time literal paired with another type becomes false."""
     if type(expr) in _WITHOUT_ROW_VALUE and type(other) not in _WITHOUT_ROW_VALUE:
         return Lit(False)
     return _row_expr(expr, schema)
@@ -204,7 +213,11 @@ def _row_tag_comparison(op: str, lhs: ast.Expr, rhs: ast.Expr, schema: Measureme
 
 
 def _compare_tag_with_column(op: str, tag: Expr, other: Expr) -> Expr:
-    """An absent tag is neither equal nor unequal to a field; two tags are unequal unless a series has both."""
+    """Build the filter that compares a tag with a field or another tag.
+
+    An absent tag is neither equal nor unequal to a field. Two tags are unequal unless the series has both with the same
+    value.
+    """
     compared, present = Op(op, tag, other), Op("!=", tag, Lit(""))
     if op == "!=" and isinstance(other, TagLeaf):
         return Op("OR", compared, Op("=", tag, Lit("")))

@@ -1,4 +1,4 @@
-"""Plans DELETE and DROP SERIES: the series, time ranges and values to delete in each measurement.
+"""Plans DELETE and DROP SERIES by determining the series, time ranges and values to delete in each measurement.
 
 A condition selects the same points as in SELECT, with one exception. SELECT treats a name as a tag if none of its
 sources has such a field, so ``status != 'ok'`` can match all points of a measurement without ``status``. In a delete, a
@@ -27,13 +27,13 @@ _EQUALITY_OPERATORS = ("=", "!=")
 _REGEX_OPERATORS = ("=~", "!~", *_EQUALITY_OPERATORS)
 _MEASUREMENT_NAME = "_name"
 _RESERVED_NAMES = ("_tagkey", "_fieldkey")
-"""Names, in lower case, with a meaning in InfluxDB's index; they are not tags."""
+"""Lowercase names that have a special meaning in InfluxDB's index and are therefore not tags."""
 _TAG_OPERANDS = (ast.StringLiteral, ast.RegexLiteral, ast.VarRef)
-"""What a tag can be compared with in SELECT."""
+"""The node types that a tag can be compared with in SELECT."""
 
 
 class Deletion(NamedTuple):
-    """A deletion of points in one measurement; times are inclusive, ``predicate`` None means all series."""
+    """A delete of one measurement's points in an inclusive time range. A ``predicate`` of None means all series."""
 
     measurement: str
     predicate: TagPredicate | None
@@ -42,7 +42,7 @@ class Deletion(NamedTuple):
 
 
 class ValueDeletion(NamedTuple):
-    """A deletion of the points that pass a row filter, which have to be looked up first; times are inclusive."""
+    """A delete of the points in an inclusive time range that pass a row filter, which must be looked up first."""
 
     measurement: str
     condition: RowCondition
@@ -68,14 +68,15 @@ def plan_deletions(
     """Plan a delete in one retention policy. A missing measurement is not an error.
 
     Args:
-        statement: the statement to plan.
-        schemas: the measurements of the retention policy. The schemas may be empty unless ``depends_on_fields``.
-        field_names: every name that is or was a field in any measurement or retention policy of the statement.
-        now_ns: the value of ``now()``.
+        statement: The statement to plan.
+        schemas: The measurements of the retention policy. Their schemas may be empty unless ``depends_on_fields``
+            returns True.
+        field_names: Every name that is or was a field in any measurement or retention policy that the statement covers.
+        now_ns: The value of ``now()``.
 
     Raises:
-        RequestError: the condition is ambiguous or unsupported. The text is that of InfluxDB 1.x where it has one.
-
+        RequestError: The condition is ambiguous or unsupported. The message matches InfluxDB 1.x if it has an
+            equivalent error.
     """
     deletions: list[Deletion | ValueDeletion] = []
     drops_series = isinstance(statement, ast.DropSeries)
@@ -101,7 +102,7 @@ def plan_deletions(
 
 
 class _Scope(NamedTuple):
-    """What the names of a condition can refer to in one measurement."""
+    """The fields and tags that the names in a delete condition can refer to in one measurement."""
 
     measurement: str
     schema: MeasurementSchema
@@ -120,7 +121,7 @@ def _row_condition(condition: ast.Expr | None, scope: _Scope) -> RowCondition:
 
 
 def _resolve(expr: ast.Expr, scope: _Scope) -> ast.Expr:
-    """Rewrite a condition so that SELECT's reading of it matches exactly the points to delete."""
+    """Rewrite a condition so that, under SELECT semantics, it matches exactly the points to delete."""
     match expr:
         case ast.ParenExpr(inner):
             return _resolve(inner, scope)
@@ -149,7 +150,7 @@ def _resolve_comparison(comparison: ast.BinaryExpr, scope: _Scope) -> ast.Expr:
 
 
 def _tag_comparison(comparison: ast.BinaryExpr, scope: _Scope) -> ast.Expr:
-    """Validate a comparison of a tag, and evaluate it if it is about the name of the measurement."""
+    """Validate a tag comparison, and reduce it to a boolean if it compares the measurement name (``_name``)."""
     op, ref, value = comparison.op, comparison.lhs, comparison.rhs
     if not isinstance(ref, ast.VarRef):
         ref, value = value, ref
@@ -199,7 +200,7 @@ def _compares_tags(comparison: ast.BinaryExpr, field_names: Collection[str]) -> 
 
 
 def _comparisons(expr: ast.Expr | None) -> Iterator[ast.BinaryExpr]:
-    """Yield the operands of AND and OR."""
+    """Yield the individual comparisons in a tree of AND and OR operators."""
     match expr:
         case ast.ParenExpr(inner):
             yield from _comparisons(inner)

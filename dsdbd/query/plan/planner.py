@@ -1,4 +1,4 @@
-"""Builds the plan of a SELECT from the statement, the schemas of its sources and the time. Pure."""
+"""Builds the plan of a SELECT from the statement, the schemas of its sources and the current time, without I/O."""
 
 from __future__ import annotations
 
@@ -49,23 +49,23 @@ OWN_TYPE = "own"
 """Internal cast: the reference has the type that ``Planner.own_types`` lists for its name."""
 _NUMBERS = (FieldType.FLOAT, FieldType.INTEGER)
 _BYTES_PER_ENCODED_BYTE = 10
-"""An estimate of the memory of plans and syntax trees."""
+"""The estimated memory use of a plan or syntax tree per byte of its MessagePack encoding."""
 _NO_SCHEMA = MeasurementSchema({}, frozenset())
 _BITWISE = ("&", "|", "^")
 _CASTS = {"float": "float", "integer": "integer", "unsigned": "integer", "string": "string", "boolean": "boolean"}
 
 
 def plan_select(select: ast.Select, schemas: Schemas, now_ns: int) -> SelectPlan:
-    """Plan a SELECT.
+    """Plan a SELECT that has no subqueries.
 
     Args:
-        select: statement whose sources all have database and policy (``qualify_sources``).
-        schemas: schemas of the sources; a measurement without one has no points.
-        now_ns: value of ``now()``.
+        select: The statement. Every source must have a database and a retention policy (see ``qualify_sources``).
+        schemas: The schemas of the sources. A measurement without a schema has no points.
+        now_ns: The value of ``now()``.
 
     Raises:
-        RequestError: in the words of InfluxDB 1.x, or naming the unsupported expression.
-
+        RequestError: The statement is invalid. The message matches InfluxDB 1.x or identifies the unsupported
+            expression.
     """
     return Planner(schemas, now_ns).plan(select)
 
@@ -102,13 +102,13 @@ class _SelectList(NamedTuple):
 
 
 _select_lists: BoundedCache[Hashable, _SelectList] = BoundedCache(MAX_STATEMENT_CACHE_BYTES)
-"""The key includes the fields and tags, so a write never invalidates an entry: a new field or tag selects another."""
+"""Cached select lists. The key includes the fields and tags, so a schema change simply leads to a new entry."""
 
 
 def _select_list_key(select: ast.Select, schema: MeasurementSchema) -> Hashable | None:
-    """Return everything that a ``_SelectList`` depends on, or None if a name has several types.
+    """Return the cache key for a ``_SelectList``, or None if it cannot be cached because a name has several types.
 
-    Statements of the same shape share their select list and their dimensions, so these are compared by identity.
+    Statements of the same shape share their select list and dimension objects, so those are compared by identity.
     """
     if schema.mixed_fields or not schema.tags.isdisjoint(schema.fields):
         return None
@@ -119,11 +119,11 @@ def _select_list_key(select: ast.Select, schema: MeasurementSchema) -> Hashable 
 
 
 class _TypeMismatch(RequestError):
-    """An operator does not support the types of its operands."""
+    """Raised when an operator does not support the types of its operands."""
 
 
 class Planner:
-    """Planner of one statement: ``resolve_names`` first, then ``build``."""
+    """Plans one statement. Call ``resolve_names`` and then ``build``, or call ``plan`` to do both."""
 
     def __init__(
         self, schemas: Schemas, now_ns: int, subquery_schemas: Sequence[Mapping[str, MeasurementSchema]] = ()
@@ -131,13 +131,13 @@ class Planner:
         self._schemas = schemas
         self._now_ns = now_ns
         self._subquery_schemas = subquery_schemas
-        """Output of each subquery of the statement, in order."""
+        """The output schema of each subquery of the statement, in order."""
         self.source_schema = _NO_SCHEMA
-        """Union of the schemas of all measurements that the statement names."""
+        """The union of the schemas of all measurements that the statement references."""
         self.own_types: Mapping[str, str] = {}
-        """Types of the names that have another type in ``measurements`` than in ``source_schema``."""
+        """The types of the names whose type in ``measurements`` differs from their type in ``source_schema``."""
         self._in_subquery = False
-        """In a subquery an expression of incompatible types has no values; elsewhere it is an error."""
+        """True when planning a subquery, in which a type mismatch yields missing values instead of an error."""
         self._refs: list[Ref] = []
         self._calls: list[CallPlan] = []
         self._ref_places: dict[Ref, int] = {}
@@ -149,11 +149,11 @@ class Planner:
         """
         self.dimensions: list[str] = []
         self.fields: tuple[ast.Field, ...] = ()
-        """The select list without wildcards and time, with the tags that ``top`` and ``bottom`` return."""
+        """The select list with wildcards expanded, ``time`` removed, and the tags of ``top`` and ``bottom`` added."""
         self._listed_fields: tuple[ast.Field, ...] = ()
 
     def plan(self, select: ast.Select, times: Sequence[TimePart] = ()) -> SelectPlan:
-        """Plan a statement without subqueries. ``times``: its ``time_parts``, if the caller has them."""
+        """Plan a statement without subqueries. ``times`` is its ``time_parts`` result, if already computed."""
         refuse_unsupported(select)
         self._resolve_measurements(select)
         key = _select_list_key(select, self.source_schema)
@@ -170,7 +170,7 @@ class Planner:
         check_select(simple, has_interval=interval_and_offset[0] > 0)
         self._expand_names(simple)
         plan = self.build(simple, interval_and_offset=interval_and_offset)
-        # The seed of a sample is the current time.
+        # Do not cache sample(), because its seed is the current time.
         if key is not None and all(call.function != "sample" for call in plan.calls):
             bare, bare_plan = replace(select, sources=(), condition=None), replace(plan, sources=[], parts=[])
             offsets = tuple(one for one in simple.dimensions if type(one) is ast.Call and len(one.args) > 1)
@@ -202,7 +202,7 @@ class Planner:
 
     def _expand_names(self, select: ast.Select) -> None:
         self.dimensions = expand_dimensions(select.dimensions, self.source_schema)
-        # With a pattern among the dimensions ``*`` stands for no tag at all, as in InfluxDB 1.x.
+        # As in InfluxDB 1.x, ``*`` expands to no tags at all if GROUP BY contains a regex.
         patterns = any(isinstance(expr, ast.RegexLiteral) for expr in select.dimensions)
         grouped = self.source_schema.tags if patterns else frozenset(self.dimensions)
         self.fields = expand_fields(
@@ -213,7 +213,7 @@ class Planner:
             self.fields = add_top_bottom_columns(self.fields)
 
     def narrowed(self, names: Collection[str], subquery_schemas: Sequence[Mapping[str, MeasurementSchema]]) -> Planner:
-        """Return a planner with the same resolved names that reads only some of the measurements."""
+        """Return a planner with the same resolved names that reads only the measurements in ``names``."""
         other = Planner(self._schemas, self._now_ns, subquery_schemas)
         other.source_schema, other.dimensions = self.source_schema, self.dimensions
         other.fields, other._listed_fields = self.fields, self._listed_fields
@@ -228,9 +228,10 @@ class Planner:
     def build(
         self, select: ast.Select, outer: OuterScope | None = None, interval_and_offset: tuple[int, int] | None = None
     ) -> SelectPlan:
-        """Build the plan, after ``resolve_names``.
+        """Build the plan. ``resolve_names`` must have been called first.
 
-        ``outer``: scope that a subquery inherits. ``interval_and_offset``: of GROUP BY time, if they are known.
+        ``outer`` is the scope that a subquery inherits. ``interval_and_offset`` holds the GROUP BY time interval and
+        offset, if the caller has already computed them.
         """
         interval_ns, offset_ns = interval_and_offset or group_by_time(select.dimensions, self._now_ns)
         parts = self._time_ranges(select, interval_ns)
@@ -269,7 +270,7 @@ class Planner:
     def _time_ranges(
         self, select: ast.Select, interval_ns: int, known: Sequence[TimePart] = ()
     ) -> list[tuple[ast.Expr | None, int, int]]:
-        """Return each inclusive time range of the statement, after the condition that applies in it."""
+        """Return a (condition, start, end) tuple for each inclusive time range of the statement."""
         parts = known or time_parts(select, self._now_ns)
         return [(condition, *self._bounds(times, interval_ns)) for condition, times in parts]
 
@@ -311,17 +312,17 @@ class Planner:
         return measurements
 
     def _reads_fields(self) -> bool:
-        """False when no name in the select list is a field: the answer is empty then."""
+        """Return True if the select list references at least one field. Otherwise, the result is empty."""
         if self._calls:
             return any(call.ref.type not in ("tag", "unknown") for call in self._calls)
         return any(ref.type not in ("tag", "unknown") for ref in self._refs)
 
     def output_names(self) -> tuple[str, ...]:
-        """Names of the columns before duplicates are numbered."""
+        """Return the column names before numeric suffixes are added to duplicates."""
         return tuple(column_name(field) for field in self.fields)
 
     def schema(self) -> dict[str, MeasurementSchema]:
-        """Schema of the subquery's output, after ``resolve_names``; raises RequestError as ``build`` does."""
+        """Return the output schema of a subquery. Requires ``resolve_names`` and raises RequestError like ``build``."""
         fields: dict[str, FieldType] = {}
         tags, untyped = set(), set()
         for name, field in zip(self.output_names(), self.fields, strict=True):
@@ -353,7 +354,10 @@ class Planner:
         return self._declared_type(expr)
 
     def _declared_type(self, expr: ast.Expr) -> FieldType | None:
-        """Type of a column of a subquery. Divided integers stay integers there, as in InfluxDB 1.x."""
+        """Return the type of a subquery column.
+
+        As in InfluxDB 1.x, a quotient of integers is declared as an integer.
+        """
         match expr:
             case ast.ParenExpr(inner):
                 return self._declared_type(inner)
@@ -365,7 +369,7 @@ class Planner:
         return self._type_of(expr)
 
     def _is_tag_column(self, expr: ast.Expr) -> bool:
-        """Whether a column has the values of a tag."""
+        """Return True if a column expression is a plain reference to a tag."""
         while isinstance(expr, ast.ParenExpr):
             expr = expr.expr
         if not isinstance(expr, ast.VarRef):
@@ -378,7 +382,7 @@ class Planner:
         )
 
     def _subquery_ref(self, ref: ast.VarRef) -> Ref:
-        """Reference to a column of a subquery, where casts convert between numbers only."""
+        """Resolve a reference to a subquery column. Only casts between numeric types have an effect."""
         kind = self.source_schema.fields.get(ref.name)
         if kind is None:
             return Ref(ref.name, "string" if ref.name in self.source_schema.tags else "unknown")
@@ -440,7 +444,7 @@ class Planner:
             transforms.insert(0, plan_transform(call))
             inner = call.args[0]
             if isinstance(inner, ast.VarRef):
-                # Stored points have no buckets, also where a subquery inherits those of the outer statement.
+                # A transformation of raw points needs no extra buckets, even if a subquery inherits GROUP BY time.
                 return check_input_type(CallPlan("raw", self._ref(inner), 0.0, transforms, lead=0))
             assert isinstance(inner, ast.Call)
             call = inner
@@ -462,7 +466,10 @@ class Planner:
         return planned
 
     def _apart_ref(self, ref: ast.VarRef) -> Ref:
-        """Tag or field that separates points of ``top``; subqueries are grouped by it, so there it is a tag."""
+        """Resolve an extra argument of ``top`` or ``bottom``.
+
+        A subquery is grouped by it, so it is then always a tag.
+        """
         return self._ref(ref) if self.source_schema.subquery is None else Ref(ref.name, "tag")
 
     def _check_types(self, expr: ast.BinaryExpr) -> None:
@@ -514,7 +521,7 @@ class Planner:
         return None
 
     def _with_types(self, expr: ast.Expr) -> ast.Expr:
-        """Add the type to every name, as error texts show it."""
+        """Add a type cast to every field and tag reference, for display in error messages."""
         match expr:
             case ast.VarRef(name):
                 kind = self._ref(expr).type
@@ -529,7 +536,10 @@ class Planner:
 
 
 def _accepts_types(left: FieldType, right: FieldType, *, bitwise: bool) -> bool:
-    """Whether an operator supports these types: numbers; with bitwise operators no floats, but booleans on the left."""
+    """Return True if an arithmetic or bitwise operator accepts the given operand types.
+
+    Arithmetic requires numbers. A bitwise operator requires integers, or a boolean as its left operand.
+    """
     if bitwise and left is FieldType.BOOLEAN:
         return True
     return left in _NUMBERS and right in _NUMBERS and not (bitwise and FieldType.FLOAT in (left, right))
@@ -563,7 +573,7 @@ def _source_plans(
 
 
 def _common_sources(parts: list[PlanPart]) -> list[SourcePlan]:
-    """The measurements that all parts read, whatever their conditions, with every field that one of these needs."""
+    """Return the sources that all time ranges read, without conditions but with every field that a filter needs."""
     common = []
     for same_source in zip(*[part.sources for part in parts], strict=True):
         measurements = []
@@ -575,13 +585,13 @@ def _common_sources(parts: list[PlanPart]) -> list[SourcePlan]:
 
 
 def refuse_unsupported(select: ast.Select) -> None:
-    """Raise RequestError for clauses that are not supported."""
+    """Raise RequestError if the statement is ordered by anything other than time."""
     if any(sort.name not in ("", "time") for sort in select.sort):
         raise RequestError("only ORDER BY time supported at this time")
 
 
 def _checked(plan: SelectPlan) -> SelectPlan:
-    """Return the plan. Raises RequestError if its result has too many buckets; ``fill(none)`` omits the empty ones."""
+    """Return the plan, or raise RequestError if it produces too many buckets. ``fill(none)`` is exempt."""
     if not plan.interval_ns or not plan.bounded_below or not plan.calls or plan.fill == "none":
         return plan
     buckets = sum(max((high - low) // plan.interval_ns + 1, 0) for low, high in plan.ranges)

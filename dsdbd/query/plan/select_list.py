@@ -25,7 +25,7 @@ _FOLDABLE = frozenset({ast.ParenExpr, ast.BinaryExpr, ast.Call})
 
 
 def simplify_select(select: ast.Select) -> ast.Select:
-    """Fold constants in calls and dimensions, in subqueries too."""
+    """Fold the constants in the calls and GROUP BY dimensions of a statement and its subqueries."""
     fields = tuple([_simplify_field(field) for field in select.fields])
     dimensions = tuple([simplify_dimension(expr) for expr in select.dimensions])
     sources = tuple(
@@ -62,14 +62,14 @@ def _simplify(expr: ast.Expr) -> ast.Expr:
 
 
 def is_time_column(expr: ast.Expr) -> bool:
-    """True for the column ``time``, which every answer has anyway."""
+    """Return True if the expression is the ``time`` column, which every result includes implicitly."""
     return type(expr) is ast.VarRef and expr.name == "time"
 
 
 def expand_fields(
     fields: Iterable[ast.Field], schema: MeasurementSchema, grouped: frozenset[str]
 ) -> tuple[ast.Field, ...]:
-    """Replace wildcards by columns; ``grouped``: GROUP BY tags, which ``*`` leaves out."""
+    """Expand wildcards and regexes into columns. ``grouped`` holds the GROUP BY tags, which ``*`` excludes."""
     expanded: list[ast.Field] = []
     for field in fields:
         expr = field.expr
@@ -95,7 +95,7 @@ def _name_filter(expr: ast.Wildcard | ast.RegexLiteral) -> Callable[[str], bool]
 def _wildcard_columns(
     expr: ast.Wildcard | ast.RegexLiteral, schema: MeasurementSchema, grouped: frozenset[str]
 ) -> list[ast.Expr]:
-    """Fields and tags that a wildcard covers, by name; a field comes before a tag of the same name."""
+    """Return the fields and tags that a wildcard matches, sorted by name, with a field before a same-named tag."""
     accepts = _name_filter(expr)
     kind = expr.kind if isinstance(expr, ast.Wildcard) else ast.WildcardKind.ANY
     columns: list[tuple[str, int, str]] = []
@@ -114,7 +114,7 @@ def _subquery_wildcard_columns(
     kind: ast.WildcardKind,
     accepts: Callable[[str], bool],
 ) -> list[tuple[str, int, str]]:
-    """Columns of a subquery that a wildcard covers; some hold tags, and some no values."""
+    """Return the subquery columns that a wildcard matches, including tag columns and columns without values."""
     columns = [field for field in fields if field[0] not in subquery.tags]
     if kind is not ast.WildcardKind.FIELD:
         columns += [(name, 1, "tag") for name in subquery.tags if accepts(name)]
@@ -151,7 +151,7 @@ def _expand_call(field: ast.Field, call: ast.Call, schema: MeasurementSchema) ->
 
 
 def expand_dimensions(dimensions: Iterable[ast.Expr], schema: MeasurementSchema) -> list[str]:
-    """GROUP BY tags, sorted; ``*`` covers all tags, and a pattern those that match."""
+    """Return the sorted GROUP BY tag keys, expanding ``*`` to all tags and a regex to the matching tags."""
     names: set[str] = set()
     for expr in dimensions:
         match expr:
@@ -163,7 +163,7 @@ def expand_dimensions(dimensions: Iterable[ast.Expr], schema: MeasurementSchema)
 
 
 def _accepted(tags: Set[str], accepts: Callable[[str], bool]) -> set[str]:
-    """The tags that a wildcard or a pattern covers; raises RequestError for too many."""
+    """Return the tags that a wildcard or regex matches. Raises RequestError if there are too many."""
     found = {name for name in tags if accepts(name)}
     if len(found) > MAX_WILDCARD_TAGS:
         raise RequestError(
@@ -174,7 +174,7 @@ def _accepted(tags: Set[str], accepts: Callable[[str], bool]) -> set[str]:
 
 
 def column_names(fields: Iterable[ast.Field]) -> list[str]:
-    """Titles of the columns; duplicates get ``_1``, ``_2`` …, after the aliases have taken their names."""
+    """Return the result column names. Aliases take priority, and duplicates get the suffixes ``_1``, ``_2``, etc."""
     fields = list(fields)
     names: list[str] = [field.alias or "" for field in fields]
     taken: dict[str, int] = {name: 1 for name in names if name}

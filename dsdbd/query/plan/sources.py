@@ -1,4 +1,4 @@
-"""Sources of a statement: their databases and retention policies, and the measurements they select."""
+"""Resolution of a statement's sources to databases, retention policies and measurements."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SourceName = tuple[str | None, str | None, "str | re2._Regexp"]
 
 
 def sources_of(select: ast.Select) -> list[SourceName]:
-    """(database, policy, name or compiled pattern) of every measurement a statement reads, subqueries included."""
+    """Return (database, retention policy, name or regex) for each source of a statement and its subqueries."""
     sources: list[SourceName] = []
     for source in select.sources:
         if isinstance(source, ast.SubQuery):
@@ -28,9 +28,10 @@ def sources_of(select: ast.Select) -> list[SourceName]:
 
 
 def qualify_sources(select: ast.Select, database: str | None, default_policy: Callable[[str], str]) -> ast.Select:
-    """Fill in database and retention policy of every source; raises RequestError without a database.
+    """Fill in the database and retention policy of every source. Raises RequestError if there is no database.
 
-    ``default_policy`` returns the default retention policy of a database, and raises NotFound for an unknown one.
+    ``default_policy`` returns the default retention policy of a database, and raises NotFound if the database does not
+    exist.
     """
     sources: list[ast.Source] = []
     for source in select.sources:
@@ -46,7 +47,7 @@ def qualify_sources(select: ast.Select, database: str | None, default_policy: Ca
 
 
 def pin_fields(select: ast.Select, schemas: Schemas) -> ast.Select:
-    """Cast the fields in the condition, so that they remain fields when parts of the statement run separately.
+    """Add ``::field`` casts to the condition, so that its fields are not read as tags if the statement is split.
 
     A name that is a tag in any measurement is left unchanged, and so is a statement with subqueries.
     """
@@ -58,10 +59,11 @@ def pin_fields(select: ast.Select, schemas: Schemas) -> ast.Select:
 
 
 def divide_by_types(select: ast.Select, schemas: Schemas) -> list[ast.Select]:
-    """The statement for measurements whose names agree, as often as needed: a column of an answer has one type.
+    """Split a statement into one statement per set of measurements whose fields and tags have the same types.
 
-    Where ``value`` is a number in one measurement and a text in another a single answer lacks the texts. Sources must
-    name database and policy. Raises RequestError where the parts would not give the series that are asked for.
+    A result column has a single type, so if ``value`` is a number in one measurement and a string in another, a single
+    result would omit the strings. Every source must have a database and a retention policy. Raises RequestError if the
+    statement must be split but has SLIMIT or SOFFSET.
     """
     parts: list[tuple[dict[str, str], list[ast.Source]]] = []
     for source in select.sources:
@@ -95,7 +97,10 @@ def _add_source(
 
 
 def select_measurements(sources: Sequence[ast.Source], names: Collection[str]) -> list[str]:
-    """Sorted names that the sources of a statement select; all of them without sources. Subqueries are not allowed."""
+    """Return the sorted measurement names that ``sources`` selects, or all names if it is empty.
+
+    The sources must not include subqueries.
+    """
     if not sources:
         return sorted(names)
     measurements = [source for source in sources if isinstance(source, ast.Measurement)]

@@ -20,10 +20,10 @@ _Entry = TypeVar("_Entry", Ref, CallPlan)
 
 
 class NestedPlan(msgspec.Struct, frozen=True):
-    """The plan of a statement and those of its subqueries.
+    """The plan of a statement together with the plans of its subqueries.
 
-    ``inner[i]`` belongs to the source ``subquery_source(i)``. ``output_names``: for each column of a subquery the name
-    by which the outer statement refers to it.
+    ``inner[i]`` is the plan for the source ``subquery_source(i)``. In a subquery, ``output_names`` holds the name by
+    which the outer statement refers to each column.
     """
 
     plan: SelectPlan
@@ -31,12 +31,12 @@ class NestedPlan(msgspec.Struct, frozen=True):
     output_names: tuple[str, ...] = ()
 
     def stored(self) -> SelectPlan:
-        """The part of the plan that reads stored measurements."""
+        """Return the plan restricted to stored measurements, without its subquery sources."""
         parts = [replace(part, sources=_stored(part.sources)) for part in self.plan.parts]
         return replace(self.plan, sources=_stored(self.plan.sources), parts=parts)
 
     def reads(self, number: int) -> bool:
-        """Whether the plan reads the subquery of this number."""
+        """Return True if the plan reads the subquery with the given index."""
         return any((source.database, source.policy) == subquery_source(number) for source in self.plan.sources)
 
 
@@ -57,7 +57,7 @@ def resolve_select(select: ast.Select, schemas: Schemas, now_ns: int) -> Resolve
 
 
 def _with_own_zones(select: ast.Select) -> ast.Select:
-    """Give every subquery without ``tz()`` the zone of the statement around it: its days are those of the answer."""
+    """Propagate ``tz()`` to every subquery that lacks it, so that its day boundaries match the outer statement."""
     sources = tuple(
         ast.SubQuery(_with_own_zones(replace(source.statement, timezone=source.statement.timezone or select.timezone)))
         if isinstance(source, ast.SubQuery)
@@ -76,7 +76,7 @@ class ResolvedSelect(msgspec.Struct, frozen=True):
 
 
 def _check(select: ast.Select, now_ns: int, *, interval: bool) -> None:
-    """Validate the statements before any name is resolved; ``interval``: the outer statement has GROUP BY time."""
+    """Validate a statement and its subqueries. ``interval`` is True if the outer statement has GROUP BY time."""
     refuse_unsupported(select)
     own = group_by_time(select.dimensions, now_ns)[0] > 0
     check_select(select, has_interval=own or interval, inherited=interval and not own)
@@ -103,7 +103,7 @@ def _resolve_names(select: ast.Select, schemas: Schemas, now_ns: int) -> Resolve
 
 
 def build_plans(resolved: ResolvedSelect, outer: SelectPlan | None = None) -> NestedPlan:
-    """Build the plans of a statement and its subqueries; ``outer``: the plan that reads the statement."""
+    """Build the plans of a statement and its subqueries. For a subquery, ``outer`` is the enclosing plan."""
     plan = resolved.planner.build(resolved.select, None if outer is None else OuterScope.of(outer))
     names = resolved.planner.output_names()
     if outer is not None:
@@ -126,9 +126,10 @@ def _is_filtered(plan: SelectPlan) -> bool:
 
 
 def _prune_columns(plan: SelectPlan, names: tuple[str, ...], outer: SelectPlan) -> tuple[SelectPlan, tuple[str, ...]]:
-    """Remove columns of a subquery that the outer statement does not read.
+    """Remove the subquery columns that the outer statement does not read.
 
-    Columns stay where rows without values count: in the rows of a statement of raw points, and for LIMIT.
+    All columns are kept if the existence of a row matters even when it has no values: that is, if the outer statement
+    is a raw query, or if a raw subquery has LIMIT or OFFSET.
     """
     if not outer.calls or (not plan.calls and (plan.limit or plan.offset)):
         return plan, names
@@ -142,7 +143,7 @@ def _prune_columns(plan: SelectPlan, names: tuple[str, ...], outer: SelectPlan) 
         return plan, names
     call_fields = {call.ref.name for call in outer.calls}
     if not plan.calls and any(_is_tag_column(plan, plan.columns[at].expr) for at in used if names[at] in call_fields):
-        return plan, names  # the other columns decide which rows exist
+        return plan, names  # the other columns determine which rows exist
     subset = _ColumnSubset(plan)
     columns = [OutputColumn(column_names[at], subset.expr(plan.columns[at].expr)) for at in used]
     if plan.calls and not subset.calls:
@@ -155,7 +156,7 @@ def _is_tag_column(plan: SelectPlan, expr: Expr) -> bool:
 
 
 class _ColumnSubset:
-    """Expressions of some columns of a plan, with new numbers for the references and calls that remain."""
+    """Rewrites the expressions of a subset of a plan's columns, renumbering the references and calls they use."""
 
     def __init__(self, plan: SelectPlan) -> None:
         self._plan = plan

@@ -1,4 +1,4 @@
-"""Scope between a statement and its subqueries: column names go outwards, time range, grouping and order inwards."""
+"""Scoping rules for subqueries, which export column names and inherit the time range, grouping and sort order."""
 
 from __future__ import annotations
 
@@ -14,32 +14,32 @@ from dsdbd.query.logical_plan import SelectPlan
 from dsdbd.query.schema import MeasurementSchema
 
 _SUBQUERY_DATABASE = ""
-"""No database has this name."""
+"""The placeholder database name for subquery sources. No real database can have this name."""
 
 
 def subquery_source(number: int) -> tuple[str, str]:
-    """The (database, policy) that stands for subquery ``number`` of a statement, counted from 0."""
+    """Return the placeholder (database, retention policy) pair for the subquery with the given 0-based index."""
     return _SUBQUERY_DATABASE, str(number)
 
 
 def is_subquery(database: str) -> bool:
-    """Whether a source of a plan is a subquery."""
+    """Return True if the database name of a plan source marks it as a subquery."""
     return database == _SUBQUERY_DATABASE
 
 
 def condition_schema(schema: MeasurementSchema, dimensions: Iterable[str]) -> MeasurementSchema:
-    """Schema for the outer WHERE: the columns of a subquery, and every tag that its rows are grouped by."""
+    """Return the schema for an outer WHERE clause, with the subquery's columns and GROUP BY tags as fields."""
     column_names = schema.subquery.column_names if schema.subquery is not None else frozenset()
     names = {*schema.fields, *column_names, *schema.tags, *dimensions}
     return MeasurementSchema(dict.fromkeys(names, FieldType.STRING), frozenset())
 
 
 ConditionInTime: TypeAlias = tuple[ast.Expr | None, int, int]
-"""A condition on tags and fields, and the range of times, both ends included, that it is about."""
+"""A tag and field condition and the inclusive time range in which it applies."""
 
 
 class OuterScope(msgspec.Struct, frozen=True):
-    """Time ranges, buckets, grouping and order that a subquery inherits; times are inclusive."""
+    """The inclusive time ranges, time buckets, GROUP BY tags and sort order that a subquery inherits."""
 
     ranges: tuple[tuple[int, int], ...]
     interval_ns: int
@@ -49,7 +49,7 @@ class OuterScope(msgspec.Struct, frozen=True):
 
     @staticmethod
     def of(plan: SelectPlan) -> OuterScope:
-        """Scope of the subqueries of a plan; the ranges include the lead of its transformations."""
+        """Return the scope for a plan's subqueries, including the extra buckets that its transformations read."""
         ranges = tuple(map(read_range, plan.by_time()))
         tags = {*plan.dimensions, *(tag for call in plan.calls for tag in call.apart if tag)}
         return OuterScope(ranges, plan.interval_ns, plan.offset_ns, tuple(sorted(tags)), plan.ascending)
@@ -64,13 +64,13 @@ class OuterScope(msgspec.Struct, frozen=True):
         return [part for part in cut if part[1] <= part[2]] or cut[:1]
 
     def merge_dimensions(self, dimensions: Iterable[str]) -> list[str]:
-        """GROUP BY tags of a subquery: its own and the inherited ones."""
+        """Return the sorted union of a subquery's GROUP BY tags and the inherited GROUP BY tags."""
         return sorted({*dimensions, *self.dimensions})
 
     def apply_to(self, plan: SelectPlan) -> SelectPlan:
-        """Apply the scope to the plan of a subquery, which has the dimensions of ``merge_dimensions`` already.
+        """Apply the scope to a subquery plan whose dimensions have already been set with ``merge_dimensions``.
 
-        Empty buckets would be rows without values, so they are left out, unless fill() gives them a value.
+        Empty buckets would become rows without values, so they are omitted unless fill() assigns them a value.
         """
         own = plan.interval_ns > 0
         return replace(
@@ -83,7 +83,7 @@ class OuterScope(msgspec.Struct, frozen=True):
 
 
 def read_range(plan: SelectPlan) -> tuple[int, int]:
-    """The inclusive time range a plan reads, including the lead of its transformations."""
+    """Return the inclusive time range that a plan reads, including the extra buckets for its transformations."""
     if len(plan.calls) < 2:
         return plan.call_range(plan.calls[0]) if plan.calls else (plan.min_ns, plan.max_ns)
     lows, highs = zip(*map(plan.call_range, plan.calls), strict=True)

@@ -1,4 +1,4 @@
-"""Validates a SELECT before any data is read, with the error texts of InfluxDB 1.x."""
+"""Validation of a SELECT before any data is read, with the error messages of InfluxDB 1.x."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ SINGLE_FIELD_CALLS = frozenset({"min", "max", "first", "last"}) | {
     "spread",
 }
 _SINCE_YEAR_ONE_NS = 62_135_596_800 * 1_000_000_000
-"""Go truncates a time to a multiple of an interval counted from the year 1."""
+"""The nanoseconds from year 1 to the Unix epoch. Go's Time.Truncate counts intervals from year 1."""
 
 
 def group_by_time(dimensions: tuple[ast.Expr, ...], now_ns: int) -> tuple[int, int]:
-    """Interval and offset of GROUP BY time in nanoseconds, 0 and 0 without one; raises RequestError."""
+    """Return the GROUP BY time interval and offset in nanoseconds, or (0, 0). Raises RequestError if invalid."""
     interval_ns = offset_ns = 0
     for expr in map(simplify_dimension, dimensions):
         if isinstance(expr, ast.VarRef) and expr.name.lower() == "time":
@@ -79,14 +79,14 @@ def _bucket_offset(expr: ast.Expr, interval_ns: int, now_ns: int) -> int:
             raise RequestError(f"invalid time dimension offset: {to_text(expr)}")
         case _:
             raise RequestError("time dimension offset must be duration or now()")
-    # The remainder keeps the sign of the offset; buckets are the same either way.
+    # The remainder keeps the sign of the offset, which does not affect the bucket boundaries.
     return offset - interval_ns * int(offset / interval_ns)
 
 
 def check_select(statement: ast.Select, *, has_interval: bool, inherited: bool = False) -> None:
-    """Raise RequestError for a select list that InfluxDB 1.x refuses.
+    """Raise RequestError for a select list that InfluxDB 1.x rejects.
 
-    ``inherited``: a subquery without an interval of its own, in a statement with GROUP BY time.
+    ``inherited`` is True for a subquery that inherits its GROUP BY time interval from the outer statement.
     """
     check_condition(statement.condition)
     summary = SelectListSummary(has_interval, statement.limit, inherited=inherited)
@@ -235,7 +235,7 @@ def _check_transform(call: ast.Call, summary: SelectListSummary) -> None:
 
 
 def _check_inner_call(call: ast.Expr, summary: SelectListSummary) -> None:
-    """Validate a call inside another; a ``distinct`` there does not count as one of the statement."""
+    """Validate a nested call. A nested ``distinct`` is not treated as a top-level ``distinct``."""
     assert isinstance(call, ast.Call)
     if call.name == "distinct":
         _check_distinct(call.args)

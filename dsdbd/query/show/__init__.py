@@ -1,5 +1,6 @@
-"""SHOW statements answered by shards: measurements, series, tag keys, tag values, field keys and their cardinalities.
+"""The SHOW statements that read shards: measurements, series, tag keys, tag values, field keys, cardinalities.
 
-As for SELECT, ``show_partial`` runs near the data and ``show_finish`` merges the parts. ``partial_listing`` has the
-parts as Arrow columns, ``conditions`` evaluates WHERE, ``cardinality`` counts.
+As with SELECT, ``show_partial`` runs on the data nodes and ``show_finish`` merges the partial results.
+``partial_listing`` stores partial results as Arrow columns, ``conditions`` evaluates WHERE, and ``cardinality``
+computes the counts.
 """

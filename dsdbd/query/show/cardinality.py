@@ -1,4 +1,4 @@
-"""SHOW … CARDINALITY: counts series, measurements, tag keys and tag values, also by GROUP BY tags."""
+"""SHOW … CARDINALITY, which counts series, measurements, tag keys or tag values, optionally per GROUP BY group."""
 
 from __future__ import annotations
 
@@ -25,13 +25,14 @@ _NAMES: dict[type[Any], str] = {
     show.ShowFieldKeyCardinality: "FIELD KEY",
 }
 _PIECE = 1 << 12
-"""Number of groups that become Python objects at a time."""
+"""The number of groups converted to Python objects per batch."""
 
 
 def is_estimate(statement: show.SchemaStatement) -> bool:
-    """Whether InfluxDB 1.x would estimate: a cardinality of series or measurements without any clause.
+    """Return True if InfluxDB 1.x would estimate the result: a series or measurement cardinality without clauses.
 
-    It then covers all retention policies. DSDB counts exactly, and keeps the title of the column for clients.
+    Such a statement covers all retention policies. DSDB counts exactly, but keeps InfluxDB's column name for
+    compatibility.
     """
     return isinstance(statement, show.ShowSeriesCardinality | show.ShowMeasurementCardinality) and not (
         statement.exact
@@ -44,7 +45,7 @@ def is_estimate(statement: show.SchemaStatement) -> bool:
 
 
 def check_cardinality(statement: Cardinality, *, has_time: bool) -> None:
-    """Raise RequestError for clauses that a cardinality does not support."""
+    """Raise RequestError if a cardinality statement has a clause that it does not support."""
     if has_time and type(statement) in _NAMES and not is_estimate(statement):
         raise RequestError(f"SHOW {_NAMES[type(statement)]} CARDINALITY doesn't support time in WHERE clause")
     for dimension in statement.dimensions:
@@ -57,7 +58,7 @@ def check_cardinality(statement: Cardinality, *, has_time: bool) -> None:
 
 
 def count_rows(name: str, tags: dict[str, str] | None, number: int, *, estimate: bool = False) -> Iterator[SeriesRows]:
-    """Row with the count of one group; none for a count of 0, unless it is an estimate."""
+    """Yield the result row with one group's count. A count of 0 is omitted unless ``estimate`` is set."""
     if number or estimate:
         title = "cardinality estimation" if estimate else "count"
         yield SeriesRows(name, tags, (title,), (Column.from_arrow(pa.array([number], pa.int64())),), None)
@@ -66,7 +67,7 @@ def count_rows(name: str, tags: dict[str, str] | None, number: int, *, estimate:
 def grouped_counts(
     statement: Cardinality, sets: Mapping[str, SeriesSet], accepts: Callable[[str], bool]
 ) -> Iterator[SeriesRows]:
-    """A sorted row for each group of GROUP BY; ``accepts`` selects the tag keys of TAG VALUES."""
+    """Yield one count row per GROUP BY group, sorted. ``accepts`` selects the tag keys for TAG VALUES."""
     keys = _dimension_keys(statement.dimensions, {key for series in sets.values() for key in series.tags})
     names = [f"k{place}" for place in range(len(keys))]
     tables = []
@@ -85,7 +86,7 @@ def grouped_counts(
 
 
 def _rows(name: str, keys: Sequence[str], table: Any) -> Iterator[SeriesRows]:
-    """Rows for a table of tag values and counts, sorted by the values."""
+    """Yield the result rows for a table of tag values and counts, sorted by tag values."""
     if keys:
         order = pc.sort_indices(table, sort_keys=[(column, "ascending") for column in table.column_names[:-1]])
         table = table.take(order)
@@ -97,7 +98,7 @@ def _rows(name: str, keys: Sequence[str], table: Any) -> Iterator[SeriesRows]:
 
 
 def _dimension_keys(dimensions: Sequence[ast.Expr], known_keys: set[str]) -> list[str]:
-    """Tag keys of GROUP BY, sorted; ``known_keys``: keys that ``*`` and regexes can match."""
+    """Return the sorted GROUP BY tag keys, expanding ``*`` and regexes against ``known_keys``."""
     keys: set[str] = set()
     for dimension in dimensions:
         match dimension:
@@ -112,20 +113,20 @@ def _dimension_keys(dimensions: Sequence[ast.Expr], known_keys: set[str]) -> lis
 
 
 def _groups(series: SeriesSet, keys: Sequence[str]) -> tuple[Int64s, Int64s]:
-    """Group of each series, int64[n], and one series of each group, int64[g]."""
+    """Return the group index of each series, and one representative series for each group."""
     group: Int64s = np.zeros(len(series), dtype=np.int64)
     firsts: Int64s = np.zeros(min(len(series), 1), dtype=np.int64)
     for key in keys:
         column = series.tags.get(key)
         if column is not None:
-            # Renumbered after each key: with many keys the product of their values has no room in 64 bits.
+            # Renumber after each key, because the product of many tag cardinalities would overflow 64 bits.
             joined = group * (len(column.values) + 1) + (column.codes.astype(np.int64) + 1)
             _, firsts, group = np.unique(joined, return_index=True, return_inverse=True)
     return group, firsts
 
 
 def _value_texts(series: SeriesSet, key: str, rows: Int64s) -> Any:
-    """Tag values of some series, "" for series without the tag."""
+    """Return a tag's value for the series at indices ``rows``, with "" for series that do not have the tag."""
     column = series.tags.get(key)
     if column is None:
         return pa.array([""], pa.large_string()).take(pa.array(np.zeros(len(rows), dtype=np.int64)))
@@ -135,7 +136,7 @@ def _value_texts(series: SeriesSet, key: str, rows: Int64s) -> Any:
 def _counts(
     statement: Cardinality, series: SeriesSet, group: Int64s, groups: int, accepts: Callable[[str], bool]
 ) -> Int64s:
-    """Count for each group of one measurement."""
+    """Return the cardinality of each group of one measurement."""
     if isinstance(statement, show.ShowSeriesCardinality):
         return np.bincount(group, minlength=groups)
     if isinstance(statement, show.ShowMeasurementCardinality):
@@ -145,7 +146,7 @@ def _counts(
         for column in series.tags.values():
             counts += np.bincount(group[column.codes >= 0], minlength=groups) > 0
         return counts
-    # A value that several keys have counts once.
+    # A value that occurs under several tag keys is counted once.
     pairs = []
     for key in filter(accepts, series.tags):
         column = series.tags[key]

@@ -1,4 +1,4 @@
-"""Evaluates WHERE of SHOW statements: it selects series of a measurement, or measurements."""
+"""Evaluation of the WHERE clause of SHOW statements, which selects either series or whole measurements."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ from dsdbd.storage import CatalogReader
 
 _EQUALITIES = ("=", "!=", "=~", "!~")
 KEY, MATCH = "k", "m"
-"""Facts of a measurement about a comparison: it has the tag, and one of its series has the value."""
+"""The flags recorded per comparison: the measurement has the tag key, and one of its series matches the value."""
 
 
 def listing_predicate(condition: ast.Expr | None, measurement: str) -> TagPredicate:
-    """Predicate of the series to list; raises RequestError for an unsupported comparison.
+    """Return the predicate for the series that SHOW lists. Raises RequestError for an unsupported comparison.
 
-    As in InfluxDB 1.x two tags are "equal" if a series has both, and "unequal" if it has the first one only.
+    As in InfluxDB 1.x, two tags compare as equal if a series has both, and as unequal if it has only the first.
     """
     return _predicate(condition, measurement, _listing_comparison)
 
@@ -36,7 +36,7 @@ def listing_predicate(condition: ast.Expr | None, measurement: str) -> TagPredic
 def _predicate(
     condition: ast.Expr | None, measurement: str, comparison: Callable[[ast.BinaryExpr], ast.Expr]
 ) -> TagPredicate:
-    """The condition as a predicate on tags, after ``comparison`` has rewritten each comparison."""
+    """Convert a condition to a tag predicate, after rewriting each comparison with ``comparison``."""
     if condition is None:
         return AllOf(())
     return tags_only_predicate(_rewrite_comparisons(condition, measurement, comparison))
@@ -45,10 +45,11 @@ def _predicate(
 def series_to_count(
     reader: ShardReader, measurement: str, condition: ast.Expr | None, *, absent_differs: bool = False
 ) -> SeriesSet:
-    """Series that a cardinality counts: two tags are compared by value, and fields have no value.
+    """Return the series that a cardinality statement counts.
 
-    ``absent_differs``: no comparison matches a series without the tag, as where values are counted; otherwise an absent
-    tag is the empty string.
+    Two tags are compared by value, and fields are treated as having no value. If ``absent_differs`` is set, as it is
+    for counting tag values, a series without the tag matches no comparison. Otherwise, an absent tag equals the empty
+    string.
     """
     if condition is None or not _compares_tags(condition):
         comparison = _counting_comparison_of_present if absent_differs else _counting_comparison
@@ -60,14 +61,14 @@ def series_to_count(
 def matching_tags(
     reader: ShardReader, measurement: str, predicate: TagPredicate, accepts: Callable[[str], bool]
 ) -> Iterable[SeriesSet]:
-    """Return the matching series in sets that can overlap. They can lack series keys and unaccepted tags."""
+    """Return the matching series as possibly overlapping sets, which may omit series keys and unaccepted tags."""
     if isinstance(reader, CatalogReader):
         return reader.tags(measurement, predicate, accepts)
     return [reader.series(measurement, predicate)]
 
 
 def take_series(series: SeriesSet, rows: Any) -> SeriesSet:
-    """Series of a set by position (int64)."""
+    """Return the subset of a series set at the given indices."""
     tags = {key: TagColumn(column.codes[rows], column.values) for key, column in series.tags.items()}
     return SeriesSet(series.measurement, series.all_keys, series.numbers[rows], tags)
 
@@ -99,7 +100,7 @@ def _listing_comparison(expr: ast.BinaryExpr) -> ast.Expr:
         present = ast.BinaryExpr("!=", expr.lhs, ast.StringLiteral(""))
         other_tag = ast.BinaryExpr("!=" if expr.op == "=" else "=", expr.rhs, ast.StringLiteral(""))
         return ast.ParenExpr(ast.BinaryExpr("AND", present, other_tag))
-    # Comparisons with numbers are passed over.
+    # Comparisons with numbers are ignored.
     return expr if isinstance(expr.rhs, ast.StringLiteral | ast.RegexLiteral) else ast.BooleanLiteral(True)
 
 
@@ -123,7 +124,7 @@ def _name_matches(op: str, measurement: str, value: ast.Expr) -> bool:
     raise RequestError("_name can be compared with a string or a regular expression only")
 
 
-# --- two tags of a series
+# --- comparisons between two tags
 
 
 def _compares_tags(expr: ast.Expr) -> bool:
@@ -138,7 +139,7 @@ def _compares_tags(expr: ast.Expr) -> bool:
 
 
 def _mask(expr: ast.Expr, every: SeriesSet, reader: ShardReader) -> Bools:
-    """Series of the set that match the condition."""
+    """Return a mask of the series in ``every`` that match the condition."""
     match expr:
         case ast.ParenExpr(inner):
             return _mask(inner, every, reader)
@@ -168,9 +169,9 @@ def _texts(series: SeriesSet, key: str) -> Any:
 
 
 def comparisons(condition: ast.Expr) -> Iterator[ast.BinaryExpr]:
-    """Comparisons in a SHOW MEASUREMENTS condition, from left to right.
+    """Yield the comparisons in a SHOW MEASUREMENTS condition from left to right.
 
-    Raises RequestError for a comparison other than of a tag with a constant.
+    Raises RequestError unless every comparison is between a tag and a constant.
     """
     match condition:
         case ast.ParenExpr(inner):
@@ -195,7 +196,7 @@ def comparisons(condition: ast.Expr) -> Iterator[ast.BinaryExpr]:
 
 
 def measurement_facts(condition: ast.Expr, reader: ShardReader, measurement: str) -> dict[str, list[str]]:
-    """Facts of a shard about a measurement, by the number of the comparison."""
+    """Return a shard's ``KEY`` and ``MATCH`` flags for a measurement, keyed by the index of each comparison."""
     keys = reader.summary(measurement).tags
     facts: dict[str, list[str]] = {}
     for number, comparison in enumerate(comparisons(condition)):
@@ -210,7 +211,7 @@ def measurement_facts(condition: ast.Expr, reader: ShardReader, measurement: str
 
 
 def _value_predicate(key: str, value: ast.Expr) -> TagPredicate:
-    """Series that have the tag with the compared value."""
+    """Return a predicate for the series that have the tag with a value matching the string or regex."""
     present = TagEquals(key, "", negated=True)
     if isinstance(value, ast.RegexLiteral):
         return AllOf((present, TagMatches(key, value.pattern)))
@@ -219,10 +220,10 @@ def _value_predicate(key: str, value: ast.Expr) -> TagPredicate:
 
 
 def measurement_matches(condition: ast.Expr, measurement: str, facts: Mapping[str, list[str]]) -> bool:
-    """Whether SHOW MEASUREMENTS lists a measurement, given the facts of all shards.
+    """Return True if SHOW MEASUREMENTS lists a measurement, given the flags merged from all shards.
 
-    As in InfluxDB 1.x a comparison concerns all series of a measurement: ``=`` and ``=~`` match if one of them has the
-    value, ``!=`` and ``!~`` if the measurement has the tag and none has the value.
+    As in InfluxDB 1.x, a comparison applies to the measurement as a whole. ``=`` and ``=~`` match if any series has the
+    value. ``!=`` and ``!~`` match if the measurement has the tag but no series has the value.
     """
     numbers = iter(range(len(list(comparisons(condition)))))
 

@@ -1,4 +1,4 @@
-"""Partial results of SHOW statements as Arrow columns, merged near the data and again on the coordinating node."""
+"""Partial results of SHOW statements as Arrow columns, merged on each data node and again on the coordinator."""
 
 from __future__ import annotations
 
@@ -29,20 +29,21 @@ _SET_BYTES = 32 << 10
 _BATCH = 1 << 16
 _Packed: TypeAlias = list[str] | bytes
 Texts: TypeAlias = Any
-"""Strings: a list where they are few, because Arrow's calls would take longer, else an Arrow ``large_string`` array."""
+"""A collection of strings: a list if it is small (to avoid Arrow overhead), otherwise a ``large_string`` array."""
 Groups: TypeAlias = Mapping[str, Texts]
 _NO_GROUPS: Groups = MappingProxyType({})
 
 
 class NameListing:
-    """Distinct strings by measurement and group; a measurement can have no group.
+    """The partial result of a SHOW statement: distinct strings, organised by measurement and group.
 
-    Groups are tag keys (with values), field keys (with types), or one unnamed group of series keys or tag keys. The
-    listing never modifies the mappings and lists that are added to it.
+    A group is a tag key (holding its values), a field key (holding its types), or a single unnamed group of series keys
+    or tag keys. A measurement may have no groups. The listing never modifies the mappings and lists that are added to
+    it.
     """
 
     def __init__(self, limit: int = 0) -> None:
-        """``limit``: only this many strings of each measurement are needed, or all of them if it is 0."""
+        """Create a listing that encodes at most ``limit`` strings per measurement, or all strings if it is 0."""
         self._limit = limit
         self._first: dict[str, Groups] = {}
         self._later: dict[str, list[Groups]] = {}
@@ -68,7 +69,7 @@ class NameListing:
         self._first = dict.fromkeys(names, _NO_GROUPS) | self._first
 
     def merge(self, other: NameListing | bytes) -> None:
-        """Add another listing, which can be encoded. Raises CorruptData."""
+        """Merge another listing, which may be encoded. Raises CorruptData if the encoding is invalid."""
         if isinstance(other, NameListing):
             self.add_all(other.measurements())
             return
@@ -80,7 +81,7 @@ class NameListing:
         self.add_all(found)
 
     def size_bytes(self) -> int:
-        """Return the approximate memory of the listing."""
+        """Return the approximate memory use of the listing in bytes."""
         return self._size_bytes + _STRING_BYTES * len(self._first)
 
     def measurements(self) -> Mapping[str, Groups]:
@@ -111,14 +112,14 @@ class NameListing:
 
 
 class SeriesListing:
-    """Series by measurement, identified by their tags: series keys are neither built nor sent."""
+    """The distinct series of each measurement, identified by their tags so that no series keys are built or sent."""
 
     def __init__(self) -> None:
         self._sets: dict[str, SeriesSet] = {}
         self._united: dict[str, SeriesIndex] = {}
 
     def add(self, name: str, series: SeriesSet) -> None:
-        """Add distinct series of a measurement; raises RequestError where they have too many tag keys."""
+        """Add distinct series of a measurement. Raises RequestError if they have too many tag keys."""
         used = [key for key in series.tags if len(series.present(key).codes)]
         if len(used) > MAX_WILDCARD_TAGS:
             raise RequestError(
@@ -139,11 +140,11 @@ class SeriesListing:
         self._sets[name] = index.subset(name, np.arange(len(index), dtype=np.int64))
 
     def counts(self) -> dict[str, int]:
-        """Number of series of each measurement."""
+        """Return the number of series in each measurement, sorted by measurement name."""
         return {name: len(series) for name, series in sorted(self._sets.items())}
 
     def sets(self) -> dict[str, SeriesSet]:
-        """The series of each measurement."""
+        """Return the series set of each measurement, sorted by measurement name."""
         return dict(sorted(self._sets.items()))
 
     def size_bytes(self) -> int:
@@ -151,7 +152,7 @@ class SeriesListing:
         return sum(_SET_BYTES + _STRING_BYTES * len(one) * (1 + len(one.tags)) for one in self._sets.values())
 
     def encode(self) -> bytes:
-        """Encode as MessagePack around Arrow streams."""
+        """Encode the listing as MessagePack with embedded Arrow streams."""
         content: dict[str, tuple[int, dict[str, tuple[_Packed, bytes]]]] = {}
         for name, series in self._sets.items():
             tags = {
@@ -162,7 +163,7 @@ class SeriesListing:
         return msgspec.msgpack.encode(content)
 
     def merge(self, other: SeriesListing | bytes) -> None:
-        """Add another listing, which can be encoded. Raises CorruptData."""
+        """Merge another listing, which may be encoded. Raises CorruptData if the encoding is invalid."""
         if isinstance(other, SeriesListing):
             for name, series in other._sets.items():
                 self.add(name, series)
@@ -185,7 +186,7 @@ def sorted_texts(texts: Texts) -> Texts:
 
 
 def distinct_texts(parts: Sequence[Texts]) -> Texts:
-    """Return the union of parts whose strings are distinct."""
+    """Return the union of several string collections, each of which has no duplicates."""
     if len(parts) == 1:
         return parts[0]
     if all(isinstance(part, list) for part in parts):
@@ -194,12 +195,12 @@ def distinct_texts(parts: Sequence[Texts]) -> Texts:
 
 
 def as_array(texts: Texts) -> Any:
-    """The strings as an Arrow ``large_string`` array."""
+    """Return the strings as an Arrow ``large_string`` array."""
     return pa.array(texts, pa.large_string()) if isinstance(texts, list) else texts
 
 
 def as_list(texts: Texts) -> list[str]:
-    """The strings as a list."""
+    """Return the strings as a Python list."""
     found: list[str] = texts if isinstance(texts, list) else texts.to_pylist()
     return found
 

@@ -1,4 +1,4 @@
-"""SeriesInTime: a shard reader for lists of names that have points in a time range."""
+"""A shard reader that restricts SHOW statements to series with points in a time range."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from dsdbd.storage import CatalogReader
 
 
 class SeriesInTime(msgspec.Struct, frozen=True):
-    """Reads shards as ``reader`` does, but lists only series with a point within inclusive times."""
+    """Wraps ``reader`` so that only series with a point in an inclusive time range are listed."""
 
     reader: ShardReader
     min_ns: int
     max_ns: int
 
     def series(self, measurement: str, predicate: TagPredicate) -> SeriesSet:
-        """Series that match the predicate and have a point in the range."""
+        """Return the series that match the predicate and have a point in the time range."""
         if isinstance(self.reader, CatalogReader):
             series = self.reader.series_between(measurement, predicate, self.min_ns, self.max_ns)
             if series is not None:
@@ -52,7 +52,7 @@ class SeriesInTime(msgspec.Struct, frozen=True):
         return self.reader.summary(measurement)
 
     def scan(self, request: ScanRequest) -> Iterator[Piece]:
-        """Rows of the shards."""
+        """Scan the underlying shards without applying this reader's time range."""
         return self.reader.scan(request)
 
     def between(self, min_ns: int, max_ns: int) -> ShardReader | None:

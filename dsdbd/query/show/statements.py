@@ -1,7 +1,7 @@
-"""SHOW MEASUREMENTS, SERIES, TAG KEYS, TAG VALUES, FIELD KEYS and their CARDINALITY over shards and nodes.
+"""Distributed execution of SHOW MEASUREMENTS, SERIES, TAG KEYS, TAG VALUES, FIELD KEYS and CARDINALITY.
 
-``show_partial`` runs near the data, and ``show_finish`` merges its listings on the coordinating node. They depend only
-on the statement and the shards. Cardinalities are counted, never estimated.
+``show_partial`` runs on the data nodes, and ``show_finish`` merges their listings on the coordinator. Both depend only
+on the statement and the shards. Cardinalities are always exact.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ _MAX_SMALL_ARRAY = 256
 """Arrow arrays up to this length are sorted as Python strings, which is faster."""
 _SMALL_LISTING_BYTES = 256 << 10
 _EXPANSION = 16
-"""A listing takes up to about this many times its encoded size."""
+"""The approximate maximum ratio of a listing's memory use to its encoded size."""
 _MEASUREMENTS = (show.ShowMeasurements, show.ShowMeasurementCardinality)
 _TAG_KEYS = (show.ShowTagKeys, show.ShowTagKeyCardinality)
 _TAG_VALUES = (show.ShowTagValues, show.ShowTagValuesCardinality)
@@ -67,9 +67,9 @@ _FIELD_KEYS = (show.ShowFieldKeys, show.ShowFieldKeyCardinality)
 def show_partial(
     statement: show.SchemaStatement, readers: Sequence[ShardReader], now_ns: int, cancelled: Callable[[], bool]
 ) -> Listing:
-    """Return the listing of some shards.
+    """Return the partial result of a SHOW statement for the given shards.
 
-    Raises RequestError for a WHERE that the statement does not support, QueryCancelled, and WouldBlock.
+    Raises RequestError for an unsupported WHERE clause. May also raise QueryCancelled or WouldBlock.
     """
     listing = _new_listing(statement)
     condition, times = _condition(statement, now_ns)
@@ -109,7 +109,7 @@ def _new_listing(statement: show.SchemaStatement) -> Listing:
 
 
 def are_small_listings(statement: show.SchemaStatement, parts: Sequence[Listing | bytes]) -> bool:
-    """Return whether ``show_finish`` takes at most a few milliseconds."""
+    """Return True if the listings are small enough for ``show_finish`` to take at most a few milliseconds."""
     size_bytes = sum(_EXPANSION * len(part) if isinstance(part, bytes) else part.size_bytes() for part in parts)
     # Counts and conditions on measurements need much more work for each measurement.
     has_facts = isinstance(statement, show.ShowMeasurements) and statement.condition is not None
@@ -119,7 +119,7 @@ def are_small_listings(statement: show.SchemaStatement, parts: Sequence[Listing 
 def show_finish(
     statement: show.SchemaStatement, parts: Sequence[Listing | bytes]
 ) -> Iterator[SeriesRows | SeriesBlock]:
-    """Merge the listings of all nodes into the result. Raises CorruptData for the listing of another statement."""
+    """Merge the listings from all nodes into the result. Raises CorruptData if a listing does not match."""
     if len(parts) == 1 and not isinstance(parts[0], bytes):
         return _rows(statement, parts[0])
     listing: Any = _new_listing(statement)
@@ -146,12 +146,12 @@ def _rows(statement: show.SchemaStatement, listing: Listing) -> Iterator[SeriesR
 
 
 def has_time(statement: show.SchemaStatement, now_ns: int) -> bool:
-    """Whether WHERE has a time comparison. Raises RequestError."""
+    """Return True if the WHERE clause has a time condition. Raises RequestError if the clause is invalid."""
     return not _condition(statement, now_ns)[1].is_unbounded
 
 
 def _condition(statement: show.SchemaStatement, now_ns: int) -> tuple[ast.Expr | None, TimeRange]:
-    """WHERE without times, and the time range; raises RequestError if the statement does not support times."""
+    """Split WHERE into its non-time condition and time range. Raises RequestError if time is not supported."""
     condition = getattr(statement, "condition", None)
     if isinstance(statement, show.ShowMeasurements) and isinstance(condition, ast.VarRef | ast.BooleanLiteral):
         return condition, ALL_TIMES
@@ -162,12 +162,12 @@ def _condition(statement: show.SchemaStatement, now_ns: int) -> tuple[ast.Expr |
 
 
 def _counts_series(statement: Cardinality) -> bool:
-    """Whether the cardinality needs the tags of series; otherwise it needs names only."""
+    """Return True if a cardinality statement needs the tags of each series rather than only a list of names."""
     return isinstance(statement, show.ShowSeriesCardinality) or bool(statement.dimensions)
 
 
 def _name_counts(statement: Cardinality, listing: NameListing) -> Iterator[SeriesRows]:
-    """Counts from listed names, for a statement without GROUP BY."""
+    """Yield the counts for a cardinality statement without GROUP BY, computed from the listed names."""
     if isinstance(statement, show.ShowMeasurementCardinality):
         yield from count_rows("", None, len(listing.measurements()), estimate=is_estimate(statement))
         return
@@ -175,7 +175,7 @@ def _name_counts(statement: Cardinality, listing: NameListing) -> Iterator[Serie
         if isinstance(statement, show.ShowFieldKeyCardinality):
             number = len(groups)
         else:
-            # A value that several keys have counts once.
+            # A value that occurs under several tag keys is counted once.
             number = len(distinct_texts(list(groups.values())))
         yield from count_rows(name, None, number)
 
@@ -183,7 +183,7 @@ def _name_counts(statement: Cardinality, listing: NameListing) -> Iterator[Serie
 def _shards_and_names(
     statement: show.SchemaStatement, readers: Sequence[ShardReader], times: TimeRange
 ) -> Iterator[tuple[ShardReader, list[str]]]:
-    """Shards, and the measurements in them that the statement covers."""
+    """Yield each shard reader that overlaps the time range, with the measurements that the statement selects."""
     if isinstance(statement, show.ShowMeasurements):
         sources: tuple[ast.Source, ...] = () if statement.source is None else (statement.source,)
     else:
@@ -199,7 +199,7 @@ def _shards_and_names(
 
 
 def _rows_needed(statement: show.SchemaStatement) -> int:
-    """Maximum number of rows per measurement that the answer needs from a shard; 0 for all."""
+    """Return the maximum number of rows per measurement that a shard must supply, or 0 if all rows are needed."""
     if isinstance(statement, show.ShowSeries | show.ShowTagValues) and statement.limit:
         return statement.limit + statement.offset
     return 0
@@ -212,7 +212,10 @@ def _groups(
     condition: ast.Expr | None,
     accepts: Callable[[str], bool],
 ) -> Iterator[Groups]:
-    """Yield the groups of a measurement in parts; nothing if no series matches. ``accepts`` selects the tag keys."""
+    """Yield the listing groups of a measurement in parts, or nothing if no series matches.
+
+    ``accepts`` selects the tag keys.
+    """
     if isinstance(statement, _FIELD_KEYS):
         if condition is None or len(series_to_count(reader, name, condition)):
             yield _field_groups(reader.summary(name))
@@ -257,7 +260,7 @@ def _groups_of_series(
 
 
 def _field_groups(summary: MeasurementSummary) -> dict[str, Texts]:
-    """The types of each field."""
+    """Return the type names of each field in a measurement summary."""
     groups: dict[str, Texts] = {key: [kind.value] for key, kind in summary.fields.items()}
     for key, kinds in summary.changed.items():
         groups[key] = list({kind.value for kind in kinds.values()})
@@ -308,9 +311,10 @@ def _listing(statement: show.SchemaStatement, listing: NameListing) -> Iterator[
 def _small_tables(
     names: Iterator[str], found: Mapping[str, Groups], titles: tuple[str, ...], limit: int, offset: int
 ) -> tuple[SeriesBlock | None, str | None]:
-    """Collect the tables of measurements into one block, which is much faster to encode, up to a large table.
+    """Collect consecutive small per-measurement tables into one block, which is much faster to encode.
 
-    Return the block, or None if it has no rows, and the name of the large table, or None after the last measurement.
+    Collection stops at the first large table. Return the block (None if it has no rows) and the name of the large
+    table's measurement (None if all measurements were consumed).
     """
     listed: list[str] = []
     starts: list[int] = []
@@ -345,7 +349,7 @@ def _small_tables(
 
 
 def _key_value_pieces(groups: Groups) -> Iterator[tuple[Any, ...]]:
-    """Yield the groups and strings of a measurement as two sorted columns, in pieces."""
+    """Yield a measurement's listing as sorted (key, value) column pairs, one pair per group."""
     for group in sorted(groups):
         texts = sorted_texts(as_array(groups[group]))
         yield pa.repeat(pa.scalar(group, pa.large_string()), len(texts)), texts
@@ -354,7 +358,7 @@ def _key_value_pieces(groups: Groups) -> Iterator[tuple[Any, ...]]:
 def _table(
     name: str, titles: tuple[str, ...], pieces: Sequence[tuple[Any, ...]], limit: int, offset: int
 ) -> Iterator[SeriesRows]:
-    """Rows of string columns, given in pieces, after LIMIT and OFFSET."""
+    """Concatenate chunks of string columns into a result table, and apply LIMIT and OFFSET."""
     if not pieces:
         return
     columns = []

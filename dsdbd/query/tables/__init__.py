@@ -1,6 +1,6 @@
-"""Rows with their groups as columns: the data structures that functions, execution and output share.
+"""The columnar data structures for grouped rows that functions, execution and output share.
 
-A GROUP BY with a million groups is a few arrays (``groups``); names and tags become text only when an answer is
-written. ``table`` has the rows of a partial result, ``series_rows`` those of an answer. ``column_ops``, ``sorting`` and
-``long_strings`` work on columns and integer keys.
+A GROUP BY with a million groups is represented by a few arrays (``groups``); measurement names and tags only become
+strings when the result is written. ``table`` holds the rows of a partial result, and ``series_rows`` holds the rows of
+a final result. ``column_ops``, ``sorting`` and ``long_strings`` operate on columns and integer keys.
 """

@@ -18,7 +18,7 @@ _DTYPES: dict[FieldType, Any] = {FieldType.FLOAT: np.float64, FieldType.INTEGER:
 
 
 def cast_column(column: Column, field_type: FieldType) -> Column:
-    """Cast a column: numbers convert into each other, any other value is missing in the new type."""
+    """Cast a column to another type. Integers and floats are converted; all other values become missing."""
     if column.type is field_type:
         return column
     if can_cast(column.type, field_type):
@@ -27,14 +27,14 @@ def cast_column(column: Column, field_type: FieldType) -> Column:
 
 
 def can_cast(stored: FieldType, field_type: FieldType) -> bool:
-    """Whether values of one type convert into the other."""
+    """Return True if values of type ``stored`` can be converted to ``field_type``."""
     return stored is field_type or (stored in _NUMBERS and field_type in _NUMBERS)
 
 
 def dictionary_column(texts: Any, codes: Int32s) -> Column:
-    """Dictionary-encoded strings: row i is ``texts[codes[i]]``, missing for the code -1.
+    """Build a dictionary-encoded string column in which row i is ``texts[codes[i]]``, or missing for code -1.
 
-    ``texts``: Arrow strings, ``codes``: int32[n]. ``values`` of the column is an Arrow dictionary array.
+    ``texts`` is an Arrow string array and ``codes`` is an int32 array.
     """
     present = codes >= 0
     if bool(present.all()):
@@ -44,22 +44,22 @@ def dictionary_column(texts: Any, codes: Int32s) -> Column:
 
 
 def is_dictionary(column: Column) -> bool:
-    """True for dictionary-encoded strings."""
+    """Return True if the column holds dictionary-encoded strings."""
     return column.type is FieldType.STRING and pa.types.is_dictionary(column.values.type)
 
 
 def is_string_list(column: Column) -> bool:
-    """True for lists of strings (an Arrow list array), as in some tables of SHOW statements."""
+    """Return True if the column holds lists of strings, as the results of some SHOW statements do."""
     return column.type is FieldType.STRING and pa.types.is_list(column.values.type)
 
 
 def decode_dictionary(column: Column) -> Column:
-    """Expand dictionary-encoded strings; other columns stay as they are."""
+    """Decode a dictionary-encoded string column. Any other column is returned unchanged."""
     return Column(column.type, column.values.cast(pa.string()), column.valid) if is_dictionary(column) else column
 
 
 def concat(parts: Sequence[Column]) -> Column:
-    """Concatenate columns of one type; needs at least one."""
+    """Concatenate one or more columns of the same type, which may differ in their string encoding."""
     if exceeds_string_array(parts):
         parts = [encode_dictionary(part) for part in parts]
     elif len(parts) > 1 and len({is_dictionary(part) for part in parts}) > 1:
@@ -68,7 +68,7 @@ def concat(parts: Sequence[Column]) -> Column:
 
 
 def take_or_missing(column: Column, rows: Int64s) -> Column:
-    """Take rows by position; -1 gives a missing value."""
+    """Return the rows at the given indices, with a missing value for each index of -1."""
     absent = rows < 0
     if not bool(absent.any()):
         return column.take(rows)
@@ -80,7 +80,7 @@ def take_or_missing(column: Column, rows: Int64s) -> Column:
 
 
 def fill_missing(column: Column, value: int | float) -> Column:
-    """Replace missing values by a number; strings become empty and booleans false, as in InfluxDB 1.x."""
+    """Replace missing values with a number, or with "" for strings and false for booleans, as in InfluxDB 1.x."""
     if column.valid is None:
         return column
     valid: Bools = column.valid

@@ -1,4 +1,4 @@
-"""Groups of GROUP BY as columns, so that a million groups are a few arrays."""
+"""A columnar representation of GROUP BY groups, which stores a million groups in a few arrays."""
 
 from __future__ import annotations
 
@@ -17,21 +17,22 @@ from dsdbd.query.tables.sorting import merge_sorted_texts, number_distinct_rows,
 _FEW_SERIES = 64
 _STRING = pa.string()
 _CACHED_NAMES = 256
-"""Number of cached measurement names: creating an Arrow array for one costs more than grouping a few series."""
+"""The cache size for measurement name arrays. Creating an Arrow array costs more than grouping a few series."""
 
 
 class GroupKey(NamedTuple):
-    """A group: measurement, and values of the GROUP BY tags in the order of the plan."""
+    """The key of a group: its measurement and its GROUP BY tag values, in the order of the plan's dimensions."""
 
     measurement: str
     tags: tuple[str, ...]
 
 
 class GroupSet(msgspec.Struct, frozen=True):
-    """n distinct groups, sorted by measurement and then by each tag.
+    """A set of distinct groups, sorted by measurement and then by each tag.
 
-    ``names``: the measurements, distinct sorted Arrow strings; ``name_codes``: int32[n], positions in it. ``texts`` and
-    ``codes``: the same for each tag. An absent tag is the empty string.
+    ``names`` holds the distinct measurements as sorted Arrow strings, and ``name_codes`` (int32) holds each group's
+    index into ``names``. ``texts`` and ``codes`` hold the corresponding arrays for each tag. An absent tag is stored as
+    the empty string.
     """
 
     names: Any
@@ -43,19 +44,19 @@ class GroupSet(msgspec.Struct, frozen=True):
         return len(self.name_codes)
 
     def key(self, position: int) -> GroupKey:
-        """A group as a tuple."""
+        """Return the measurement and tag values of the group at the given index."""
         tags = tuple(texts[int(codes[position])].as_py() for texts, codes in zip(self.texts, self.codes, strict=True))
         return GroupKey(self.names[int(self.name_codes[position])].as_py(), tags)
 
     def take(self, positions: Int64s) -> GroupSet:
-        """Groups at ascending positions."""
+        """Return the groups at the given indices, which must be ascending."""
         return GroupSet(
             self.names, self.name_codes[positions], self.texts, tuple(codes[positions] for codes in self.codes)
         )
 
 
 def group_series(series: SeriesSet, dimensions: Sequence[str]) -> tuple[GroupSet, Int32s]:
-    """Group series by tags; returns the groups and the group of each series, int32[n]."""
+    """Group series by the given tag keys, and return the groups and the group index of each series."""
     size = len(series)
     if series.of_many is None:
         names, of_series = _name_array(series.measurement), np.zeros(size, dtype=np.int32)
@@ -79,7 +80,7 @@ def group_series(series: SeriesSet, dimensions: Sequence[str]) -> tuple[GroupSet
 
 
 def _group_few(names: Any, series: SeriesSet, dimensions: Sequence[str]) -> tuple[GroupSet, Int32s]:
-    """Group a few series of one measurement with Python's lists, which cost less than calls of NumPy and Arrow."""
+    """Group a few series of one measurement in plain Python, which is faster than calling NumPy and Arrow."""
     keys = list(zip(*[series.texts(tag_key) for tag_key in dimensions], strict=True))
     numbers = {key: number for number, key in enumerate(sorted(set(keys)))}
     texts, codes = [], []
@@ -98,14 +99,15 @@ def _name_array(measurement: str) -> Any:
 
 @lru_cache(maxsize=_CACHED_NAMES)
 def single_group(measurement: str, groups: int = 1) -> GroupSet:
-    """The only group of a query without GROUP BY tags, or none; cached, because groups are immutable."""
+    """Return the cached group set for a query without GROUP BY tags: one group, or none if ``groups`` is 0."""
     return GroupSet(_name_array(measurement), np.zeros(groups, dtype=np.int32), (), ())
 
 
 def tag_values(series: SeriesSet, tag_key: str, positions: Int32s | None = None) -> tuple[Any, Int32s]:
-    """Distinct values of a tag as unordered Arrow strings, and each series' position in them.
+    """Return a tag's distinct values as unordered Arrow strings, and each series' int32 index into them.
 
-    The position is int32, -1 without the tag. ``positions``: positions of the series; all without it.
+    The index is -1 for a series without the tag. If ``positions`` is given, only the series at those indices are
+    included.
     """
     column = series.tags.get(tag_key)
     if column is None:
@@ -130,7 +132,7 @@ def tag_values(series: SeriesSet, tag_key: str, positions: Int32s | None = None)
 
 
 def _sorted_tag_values(series: SeriesSet, tag_key: str) -> tuple[Any, Int32s]:
-    """Sorted values of a tag, the empty string for series without it, and each series' position in them."""
+    """Return a tag's sorted values, using "" for series without the tag, and each series' index into them."""
     values, codes = tag_values(series, tag_key)
     absent = codes < 0
     if bool(absent.any()):
@@ -141,7 +143,7 @@ def _sorted_tag_values(series: SeriesSet, tag_key: str) -> tuple[Any, Int32s]:
 
 
 def merge_groups(parts: Sequence[GroupSet]) -> tuple[GroupSet, list[Int32s]]:
-    """Union of group sets with the same tags, and for each set the positions of its groups in the union."""
+    """Return the union of group sets with the same tag keys, and for each set the new index of each group."""
     first = parts[0]
     if all(part is first for part in parts[1:]):
         return first, [np.arange(len(first), dtype=np.int32)] * len(parts)
@@ -160,7 +162,7 @@ def merge_groups(parts: Sequence[GroupSet]) -> tuple[GroupSet, list[Int32s]]:
 
 
 def group_order(groups: GroupSet, group: Int32s, bucket: Int64s, interval_ns: int) -> Int64s | None:
-    """Order of the rows by group and bucket, stable; None if they are in order."""
+    """Return the indices that stably sort the rows by group and bucket, or None if they are already sorted."""
     if len(group) == 0:
         return None
     key, bound = group.astype(np.int64), max(len(groups), 1)

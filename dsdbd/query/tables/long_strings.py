@@ -1,7 +1,7 @@
-"""String columns of more than 2 GiB, which Arrow's 32-bit offsets cannot address.
+"""Handling of string columns larger than 2 GiB, which Arrow's 32-bit offsets cannot address.
 
-Columns are dictionary-encoded before their concatenation gets so long. If the distinct strings alone are too long, the
-query ends with an error that names the limit.
+Columns are dictionary-encoded before their concatenation reaches that size. If the distinct strings alone are too
+large, the query fails with an error that states the limit.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _Result = TypeVar("_Result")
 
 
 def exceeds_string_array(parts: Sequence[Column]) -> bool:
-    """Whether the concatenation would be too long for one string array; needs at least one column."""
+    """Return True if concatenating the columns could exceed the size limit of an Arrow string array."""
     return (
         len(parts) > 1
         and parts[0].type is FieldType.STRING
@@ -37,7 +37,7 @@ def encode_dictionary(column: Column) -> Column:
 
 
 def within_text_limit(function: Callable[_Args, _Result], *args: _Args.args, **kwargs: _Args.kwargs) -> _Result:
-    """Call a part of a query; raises RequestError for more text than a column can hold."""
+    """Call ``function``, converting an Arrow string array overflow into a RequestError."""
     try:
         return function(*args, **kwargs)
     except (pa.ArrowInvalid, pa.ArrowCapacityError) as error:

@@ -1,4 +1,4 @@
-"""Rows of an answer as columns, for one series or for a block of many."""
+"""The columnar representation of final result rows, for a single series or a block of many series."""
 
 from __future__ import annotations
 
@@ -13,11 +13,15 @@ from dsdbd.query.tables.sorting import run_lengths
 
 
 class SeriesRows(msgspec.Struct, frozen=True):
-    """Rows of one series of an answer, or of one table of a SHOW statement.
+    """The rows of one result series, or of one table returned by a SHOW statement.
 
-    ``columns`` are the titles, ``data`` has a Column of equal length for each. ``time_column``: position of the column
-    with times (int64 nanoseconds since the epoch); None without one. ``tags``: None without GROUP BY tags. ``partial``:
-    more rows of this series follow. ``timezone``: time zone for RFC3339, "" for UTC.
+    Attributes:
+        tags: The GROUP BY tag values, or None if there are no GROUP BY tags.
+        columns: The column names.
+        data: One ``Column`` per name, all of equal length.
+        time_column: The index of the timestamp column (int64 nanoseconds since the epoch), or None.
+        partial: True if more rows of this series follow.
+        timezone: The time zone for RFC 3339 output, or "" for UTC.
     """
 
     name: str
@@ -32,16 +36,17 @@ class SeriesRows(msgspec.Struct, frozen=True):
         return len(self.data[0]) if self.data else 0
 
     def slice(self, start: int, stop: int, *, partial: bool) -> SeriesRows:
-        """Rows from ``start`` up to, not including, ``stop``, without copying."""
+        """Return a view of the rows from ``start`` up to, but not including, ``stop``."""
         data = slice_columns(self.data, start, stop)
         return SeriesRows(self.name, self.tags, self.columns, data, self.time_column, partial, self.timezone)
 
 
 class SeriesBlock(msgspec.Struct, frozen=True):
-    """Rows of many series with the same titles, one series after another; iteration gives each as SeriesRows.
+    """The concatenated rows of many series with the same columns. Iterating yields each as a ``SeriesRows``.
 
-    ``groups``: names and tags; ``group``: int32[s], the group of each series; ``starts``: int64[s], its first row.
-    ``dimensions``: the tag keys. ``columns``, ``data`` and ``time_column`` are as in SeriesRows, for all rows.
+    ``groups`` holds the measurement names and tag values, and ``dimensions`` the tag keys. For each series, ``group``
+    holds its index in ``groups`` and ``starts`` its first row. ``columns``, ``data`` and ``time_column`` are as in
+    ``SeriesRows``.
     """
 
     groups: GroupSet
@@ -64,12 +69,12 @@ class SeriesBlock(msgspec.Struct, frozen=True):
             yield SeriesRows(name, tags, self.columns, data, self.time_column, timezone=self.timezone)
 
     def name_and_tags(self, number: int) -> tuple[str, dict[str, str] | None]:
-        """Measurement and tags of one series; tags are None without GROUP BY tags."""
+        """Return the measurement and tags of one series. The tags are None if there are no GROUP BY tags."""
         key = self.groups.key(int(self.group[number]))
         return key.measurement, dict(zip(self.dimensions, key.tags, strict=True)) if self.dimensions else None
 
     def series(self, first: int, last: int) -> SeriesBlock:
-        """Series from ``first`` up to, not including, ``last``, without copying their rows."""
+        """Return a view of the series from ``first`` up to, but not including, ``last``."""
         start = int(self.starts[first])
         stop = int(self.starts[last]) if last < len(self.starts) else len(self)
         data = slice_columns(self.data, start, stop)
@@ -81,10 +86,10 @@ class SeriesBlock(msgspec.Struct, frozen=True):
 
 
 class InterleavedSeries(Sequence[SeriesBlock]):
-    """The series of several blocks in alternation, as a sequence of blocks that are sliced on demand.
+    """The interleaved series of several blocks, presented as a sequence of blocks that are sliced on demand.
 
-    Each run is a key of ``blocks`` and a range of that block's series, end excluded. The runs of a block cover it in
-    order.
+    Each entry of ``runs`` is a key of ``blocks`` and a half-open range of that block's series. The runs of a block
+    cover all its series in order.
     """
 
     def __init__(self, blocks: Mapping[int, SeriesBlock], runs: Sequence[tuple[int, int, int]]) -> None:
@@ -111,7 +116,7 @@ def in_any_order(series: Iterable[SeriesRows | SeriesBlock]) -> Iterable[SeriesR
 
 
 def iterate_series(series: Iterable[SeriesRows | SeriesBlock]) -> Iterator[SeriesRows]:
-    """Iterate over single series."""
+    """Yield each series individually, splitting blocks into their series."""
     for rows in series:
         if isinstance(rows, SeriesBlock):
             yield from rows
@@ -120,7 +125,7 @@ def iterate_series(series: Iterable[SeriesRows | SeriesBlock]) -> Iterator[Serie
 
 
 def slice_columns(columns: tuple[Column, ...], start: int, stop: int) -> tuple[Column, ...]:
-    """Rows from ``start`` up to, not including, ``stop`` of every column, without copying."""
+    """Return a view of each column from row ``start`` up to, but not including, ``stop``."""
     return tuple(
         Column(column.type, column.values[start:stop], None if column.valid is None else column.valid[start:stop])
         for column in columns

@@ -16,7 +16,7 @@ _TEXTS_AT_ONCE = 10_000
 
 
 def run_starts(*keys: Any) -> Int64s:
-    """Rows at which a key changes, row 0 included; empty for empty keys."""
+    """Return the first row of each run of consecutive rows with equal keys."""
     size = len(keys[0])
     if size < 2:
         return np.zeros(size, dtype=np.int64)
@@ -30,7 +30,7 @@ def run_starts(*keys: Any) -> Int64s:
 
 
 def run_lengths(starts: Int64s, size: int) -> Int64s:
-    """Number of rows in each run; ``size`` is the total."""
+    """Return the number of rows in each run, given the run starts and the total number of rows."""
     lengths = np.empty(len(starts), dtype=np.int64)
     if len(starts):
         np.subtract(starts[1:], starts[:-1], out=lengths[:-1])
@@ -39,10 +39,10 @@ def run_lengths(starts: Int64s, size: int) -> Int64s:
 
 
 def stable_order(key: Int64s, bound: int) -> Int64s | None:
-    """Stable order of the rows by key; None if they are in order. ``key``: int64[n] in 0 … bound - 1.
+    """Return the indices that stably sort ``key``, or None if it is already sorted.
 
-    Sorting integers is several times as fast as sorting positions, so key and position are packed into one integer
-    where they fit.
+    All keys must be in [0, ``bound``). Sorting integers is several times faster than an argsort, so each key and its
+    index are packed into one integer if they fit.
     """
     size = len(key)
     if size < 2 or bool((key[1:] >= key[:-1]).all()):
@@ -57,10 +57,10 @@ def stable_order(key: Int64s, bound: int) -> Int64s | None:
 
 
 def number_distinct_rows(columns: Sequence[Any], sizes: Sequence[int], rows: int) -> tuple[Int64s, Int32s]:
-    """Number the distinct rows of code columns, ordered by the first column, then the second, and so on.
+    """Assign a dense rank to each distinct row of the code columns, in lexicographic order.
 
-    ``columns``: arrays of n codes, each from 0 to its entry of ``sizes`` - 1; ``rows`` is n. Returns one row for each
-    distinct combination, int64[g], and the number of every row, int32[n] in 0 … g - 1.
+    Each column has ``rows`` codes, which range from 0 to one less than its entry in ``sizes``. Return one
+    representative row index for each distinct combination (int64), and the rank of every row (int32).
     """
     key, bound = np.zeros(rows, dtype=np.int64), 1
     for codes, size in zip(columns, sizes, strict=True):
@@ -74,7 +74,7 @@ def number_distinct_rows(columns: Sequence[Any], sizes: Sequence[int], rows: int
 
 
 def _renumber_without_gaps(key: Int64s, bound: int) -> tuple[Int64s, Int64s, int]:
-    """One row for each distinct key, and the keys numbered without gaps; ``bound`` is above every key."""
+    """Return one row index per distinct key, the dense rank of each key, and the new exclusive upper bound."""
     if len(key) < 2 or bound == 1:
         return np.zeros(min(len(key), 1), dtype=np.int64), np.zeros(len(key), dtype=np.int64), 1
     if bound <= 4 * len(key) + 1024:
@@ -96,7 +96,7 @@ def _renumber_without_gaps(key: Int64s, bound: int) -> tuple[Int64s, Int64s, int
 
 
 def take_texts(values: Sequence[str], positions: Int64s) -> Any:
-    """Arrow strings at some positions of a sequence, created in steps that release the interpreter soon."""
+    """Return the strings at the given indices as an Arrow array, built in batches to hold the GIL only briefly."""
     parts = [
         pa.array([values[place] for place in positions[start : start + _TEXTS_AT_ONCE].tolist()], _STRING)
         for start in range(0, max(len(positions), 1), _TEXTS_AT_ONCE)
@@ -105,9 +105,10 @@ def take_texts(values: Sequence[str], positions: Int64s) -> Any:
 
 
 def sorted_texts(texts: Any, *, distinct: bool = False) -> tuple[Any, Int32s]:
-    """Distinct texts in ascending order, and the position of each given text among them, int32[n].
+    """Return the distinct strings in ascending order, and the int32 index of each input string among them.
 
-    The order is that of UTF-8 bytes, which is that of code points. ``distinct``: the texts are known to be distinct.
+    Strings are ordered by their UTF-8 bytes, which is the same as code point order. Set ``distinct`` if the input is
+    known to have no duplicates.
     """
     size = len(texts)
     if size < 2 or pc.all(pc.greater(texts[1:], texts[:-1])).as_py():
@@ -125,7 +126,7 @@ def sorted_texts(texts: Any, *, distinct: bool = False) -> tuple[Any, Int32s]:
 
 
 def merge_sorted_texts(parts: Sequence[Any]) -> tuple[Any, list[Int32s]]:
-    """Union of sorted distinct text arrays, and for each array the positions of its texts in the union."""
+    """Return the union of sorted, duplicate-free string arrays, and for each array the new index of each string."""
     first = parts[0]
     if all(part is first or part.equals(first) for part in parts[1:]):
         return first, [np.arange(len(first), dtype=np.int32)] * len(parts)

@@ -1,4 +1,4 @@
-"""Rows of a partial result with their groups, for functions that need points and for raw points."""
+"""The table of grouped points that forms the partial result of raw queries and point-based functions."""
 
 from __future__ import annotations
 
@@ -17,20 +17,25 @@ from dsdbd.query.tables.groups import GroupSet, merge_groups
 from dsdbd.query.tables.sorting import merge_sorted_texts, number_distinct_rows, run_starts, sorted_texts
 
 _KEY_BYTES = 24
-"""The group, bucket, time and series of a row."""
+"""The bytes per row for the group, bucket, timestamp and series columns."""
 _FEW_KEYS = 8
-"""Up to this many series keys are built one by one; a batch costs as much as about ten."""
+"""The maximum number of series keys to build individually. A bulk call costs as much as about ten keys."""
 NO_SERIES_KEYS = pa.array([b""], pa.binary())
-"""Series keys of tables in which the series of a row does not matter."""
+"""The placeholder series keys for tables in which the series of a row is irrelevant."""
 
 
 class Table(msgspec.Struct, frozen=True):
-    """n rows of one call, or of raw points.
+    """The rows of one function call or of a raw query, in columnar form.
 
-    ``group``: int32[n], position in ``groups``. ``bucket``: int64[n], start of the time bucket, 0 without one.
-    ``time``: int64[n], time of the point. ``series``: int32[n], position in ``series_keys``, a sorted Arrow array of
-    distinct keys. It orders points of equal time, so that an answer does not depend on which node replied first.
-    ``columns``: name to Column of n rows.
+    Attributes:
+        groups: The GROUP BY groups.
+        series_keys: The distinct series keys as a sorted Arrow array.
+        group: For each row, its index in ``groups`` (int32).
+        bucket: For each row, the start of its time bucket, or 0 without GROUP BY time (int64).
+        time: For each row, the timestamp of the point (int64).
+        series: For each row, its index in ``series_keys`` (int32). It breaks timestamp ties, so that the result does
+            not depend on which node responded first.
+        columns: The value columns by name.
     """
 
     groups: GroupSet
@@ -45,7 +50,7 @@ class Table(msgspec.Struct, frozen=True):
         return len(self.time)
 
     def take(self, rows: Int64s) -> Table:
-        """The given rows in the given order."""
+        """Return the rows at the given indices, in that order."""
         columns = {name: column.take(rows) for name, column in self.columns.items()}
         return Table(
             self.groups,
@@ -58,25 +63,25 @@ class Table(msgspec.Struct, frozen=True):
         )
 
     def where(self, mask: Bools) -> Table:
-        """Rows for which ``mask`` is true."""
+        """Return the rows for which ``mask`` is True."""
         return self if bool(mask.all()) else self.take(np.flatnonzero(mask))
 
     def size_bytes(self) -> int:
-        """Return the memory of the rows, without the dictionaries, which tables share."""
+        """Return the memory used by the rows in bytes, excluding the dictionaries that tables share."""
         arrays = (column.values.indices if is_dictionary(column) else column.values for column in self.columns.values())
         return _KEY_BYTES * len(self) + int(sum(array.nbytes for array in arrays))
 
     def with_columns(self, columns: Mapping[str, Column]) -> Table:
-        """The same rows with other columns."""
+        """Return a copy of the table with its value columns replaced."""
         return Table(self.groups, self.series_keys, self.group, self.bucket, self.time, self.series, columns)
 
     def starts(self) -> Int64s:
-        """First row of every run of equal group and bucket; int64."""
+        """Return the first row of each run of rows with the same group and bucket."""
         return run_starts(self.group, self.bucket)
 
 
 def concat_tables(tables: Sequence[Table]) -> Table:
-    """Concatenate tables with the same columns; needs at least one."""
+    """Concatenate one or more tables that have the same columns."""
     if len(tables) == 1:
         return tables[0]
     groups, group_maps = merge_groups([table.groups for table in tables])
@@ -94,7 +99,7 @@ def concat_tables(tables: Sequence[Table]) -> Table:
 
 
 def align_groups(tables: Sequence[Table]) -> list[Table]:
-    """Give all tables the same set of groups."""
+    """Renumber the groups of the tables so that they all refer to one merged group set."""
     groups, maps = merge_groups([table.groups for table in tables])
     return [
         replace(table, groups=groups, group=places[table.group]) for places, table in zip(maps, tables, strict=True)
@@ -109,7 +114,7 @@ def sort_table(table: Table) -> Table:
 
 
 def _is_sorted(*keys: Any) -> bool:
-    """Whether rows are sorted by the first key, equal ones by the second, and so on."""
+    """Return True if the rows are sorted lexicographically by the given keys."""
     if len(keys[0]) < 2:
         return True
     equal: Any = True
@@ -121,9 +126,9 @@ def _is_sorted(*keys: Any) -> bool:
 
 
 def encode_series_keys(keys: Sequence[bytes], numbers: Int64s) -> tuple[Any, Int32s]:
-    """Sorted distinct keys of the rows' series, and each row's position among them.
+    """Return the sorted distinct series keys of the rows, and each row's index into them.
 
-    ``numbers``: int64[n], position in ``keys`` of each row's series.
+    ``numbers`` holds the index in ``keys`` of each row's series.
     """
     one_each, number = number_distinct_rows([numbers], [int(numbers.max(initial=0)) + 1], len(numbers))
     distinct = numbers[one_each]
