@@ -108,7 +108,7 @@ def tags_only_predicate(condition: ast.Expr | None) -> TagPredicate:
     predicate = _tag_predicate(condition, MeasurementSchema({}, frozenset()))
     if predicate is None:
         raise RequestError(
-            f"WHERE of this statement compares tags with constants; this it cannot: {to_text(condition)}"
+            f"the WHERE clause of this statement can only compare tags with constants: {to_text(condition)}"
         )
     return predicate
 

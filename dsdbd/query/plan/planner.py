@@ -599,7 +599,7 @@ def _checked(plan: SelectPlan) -> SelectPlan:
         buckets = min(buckets, plan.limit + plan.offset)
     if buckets > MAX_QUERY_BUCKETS:
         raise RequestError(
-            f"GROUP BY time makes {buckets} buckets in the time range of the query, the limit is {MAX_QUERY_BUCKETS}; "
-            "use a longer interval or a shorter range"
+            f"GROUP BY time produces {buckets} buckets in the time range of the query, the limit is "
+            f"{MAX_QUERY_BUCKETS}; use a longer interval or a shorter range"
         )
     return plan

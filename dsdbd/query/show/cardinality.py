@@ -50,10 +50,10 @@ def check_cardinality(statement: Cardinality, *, has_time: bool) -> None:
         raise RequestError(f"SHOW {_NAMES[type(statement)]} CARDINALITY doesn't support time in WHERE clause")
     for dimension in statement.dimensions:
         if isinstance(dimension, ast.Call):
-            raise RequestError("GROUP BY of a cardinality takes tags; there is no time in it")
+            raise RequestError("a cardinality can only be grouped by tags, not by time")
     if statement.dimensions and isinstance(statement, show.ShowFieldKeyCardinality):
         raise RequestError(
-            "SHOW FIELD KEY CARDINALITY has no GROUP BY: fields are known of measurements, not of series"
+            "SHOW FIELD KEY CARDINALITY does not support GROUP BY: fields are tracked per measurement, not per series"
         )
 
 

@@ -121,7 +121,7 @@ def _name_matches(op: str, measurement: str, value: ast.Expr) -> bool:
             return (measurement == text) == (op == "=")
         case ast.RegexLiteral(pattern):
             return (re2.search(pattern, measurement) is not None) == (op in ("=", "=~"))
-    raise RequestError("_name can be compared with a string or a regular expression only")
+    raise RequestError("_name can only be compared with a string or a regular expression")
 
 
 # --- comparisons between two tags

@@ -123,8 +123,8 @@ class SeriesListing:
         used = [key for key in series.tags if len(series.present(key).codes)]
         if len(used) > MAX_WILDCARD_TAGS:
             raise RequestError(
-                f'the series of "{name}" have {len(used)} tag keys, the limit to compare them is {MAX_WILDCARD_TAGS}; '
-                "choose some with WHERE"
+                f'the series of "{name}" have {len(used)} tag keys, the limit for comparing series is '
+                f"{MAX_WILDCARD_TAGS}; select fewer series with WHERE"
             )
         tags = {key: series.tags[key] for key in used}
         series = msgspec.structs.replace(series, tags=tags)
@@ -176,7 +176,7 @@ class SeriesListing:
                 tags[key] = TagColumn(_unpack(codes, pa.int32()).to_numpy(), texts)
                 _check_codes(tags[key], count)
             if not tags and count > 1:
-                raise CorruptData(f"partial answer has {count} series without any tag; there can be one")
+                raise CorruptData(f"partial result has {count} series without any tag, but at most one is possible")
             self.add(name, SeriesSet(name, (), np.arange(count, dtype=np.int64), tags))
 
 
@@ -213,7 +213,7 @@ def _add_series(index: SeriesIndex, series: SeriesSet) -> None:
 def _check_codes(column: TagColumn, count: int) -> None:
     codes = column.codes
     if len(codes) != count or (count and not -1 <= int(codes.min()) <= int(codes.max()) < len(column.values)):
-        raise CorruptData("partial answer contradicts itself: codes of tags and their values do not belong together")
+        raise CorruptData("partial result is inconsistent: tag codes do not match the tag values")
 
 
 def _pack(texts: Texts) -> _Packed:
@@ -239,9 +239,9 @@ def _unpack(packed: _Packed, expected: Any) -> Any:
         array = pa.concat_arrays(column.chunks) if column.num_chunks else pa.array([], expected)
         array.validate(full=True)
     except (pa.ArrowException, KeyError, OSError) as error:
-        raise CorruptData(f"partial answer of {len(packed)} bytes cannot be decoded: {error}") from error
+        raise CorruptData(f"partial result of {len(packed)} bytes cannot be decoded: {error}") from error
     if array.type != expected or array.null_count:
-        raise CorruptData(f"partial answer holds {array.type} where {expected} belongs")
+        raise CorruptData(f"partial result contains {array.type}, expected {expected}")
     return array
 
 
@@ -249,4 +249,4 @@ def _decoded(part: bytes, kind: Any) -> Any:
     try:
         return decode_msgpack(part, kind)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise CorruptData(f"partial answer of {len(part)} bytes cannot be decoded: {error}") from error
+        raise CorruptData(f"partial result of {len(part)} bytes cannot be decoded: {error}") from error

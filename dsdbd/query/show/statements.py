@@ -373,7 +373,8 @@ def _table(
             columns.append(Column(FieldType.STRING, texts.cast(pa.string())))
         except pa.ArrowInvalid as error:
             raise RequestError(
-                f"the answer has {len(texts)} rows with more than 2 GB of text; ask for a part with LIMIT and OFFSET"
+                f"the result has {len(texts)} rows with more than 2 GB of text; use LIMIT and OFFSET to fetch it "
+                "in parts"
             ) from error
     if len(columns[0]):
         yield SeriesRows(name, None, titles, tuple(columns), None)

@@ -44,6 +44,6 @@ def within_text_limit(function: Callable[_Args, _Result], *args: _Args.args, **k
         if not isinstance(error, pa.ArrowCapacityError) and "overflow" not in str(error):
             raise
         raise RequestError(
-            f"the query needs more than {MAX_COLUMN_TEXT_BYTES >> 30} GiB of different strings in one column in "
-            "memory, which is the limit; ask for a shorter time range or fewer series"
+            f"the query exceeds the memory limit of {MAX_COLUMN_TEXT_BYTES >> 30} GiB of distinct strings in one "
+            "column; use a shorter time range or fewer series"
         ) from error
