@@ -1,4 +1,4 @@
-"""The metadata of a node with a vote: Raft orders their commands, and the state machine applies them."""
+"""The metadata backend of a voter, in which Raft orders the commands and the state machine applies them."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ _CREATING = (
 
 
 def creates_objects(envelope: bytes) -> bool:
-    """Whether an encoded command creates something; False for commands that this version does not know.
+    """Return True if an encoded command creates an object; False for commands unknown to this version.
 
-    A disk that runs full refuses such commands first, so that there is space for those that drop something.
+    Such commands are rejected first as the disk fills, which leaves space for drop commands.
     """
     try:
         return isinstance(decode_envelope(envelope).command, _CREATING)
@@ -53,39 +53,39 @@ class MetadataStateMachine:
         self.state = MetaState()
 
     def apply(self, index: int, command: bytes) -> bytes:
-        """Apply one committed command; a malformed or refused one gives an error result and never raises."""
+        """Apply a committed command. A malformed or rejected command returns an error result and never raises."""
         self.state, result = apply(self.state, index, command)
         self._publish(self.state)
         return result
 
     def dump(self) -> bytes:
-        """The whole state, for a snapshot."""
+        """Serialize the whole state for a snapshot."""
         return encode_state(self.state)
 
     def load(self, blob: bytes) -> None:
-        """Replace the state by that of a snapshot."""
+        """Replace the state with the contents of a snapshot."""
         self.state = decode_state(blob)
         self._publish(self.state)
 
 
 class RaftBackend:
-    """Backend of a meta node: proposes through its own Raft node."""
+    """The metadata backend of a voter, which proposes commands through the local Raft node."""
 
     def __init__(self, node: RaftNode) -> None:
         self.raft = node
 
     async def propose(self, envelope: bytes, timeout_s: float) -> bytes:
-        """The encoded result of a committed command; raises DiskFull, or ProposalFailed with the missing meta nodes."""
+        """Commit a command and return its encoded result. Raises DiskFull or ProposalFailed."""
         try:
             return await self.raft.propose(envelope, timeout_s)
         except NotCommitted as error:
             raise self._failure(error) from error
 
     async def barrier(self, timeout_s: float) -> int:
-        """Return when every command that was committed before the call is applied here; raises ProposalFailed.
+        """Wait until every command committed before the call is applied locally. Raises ProposalFailed.
 
-        The barrier is an empty log entry, which the state machine never sees. So there is no index to wait for, and the
-        result is 0: each state was published to this loop before the entry was answered.
+        The barrier is an empty log entry that the state machine never sees, so there is no index to wait for and the
+        result is 0. Every earlier state has been published to this loop by the time the barrier completes.
         """
         try:
             await self.raft.barrier(timeout_s)
@@ -94,7 +94,7 @@ class RaftBackend:
         return 0
 
     def leader(self) -> str:
-        """Raft address of the leader; empty when none is known."""
+        """Return the leader's Raft address, or "" if no leader is known."""
         return self.raft.leader()
 
     async def stop(self) -> None:

@@ -1,20 +1,19 @@
-"""Ends a lost majority of the voters: whether that is right, what it gives up, and the metadata after it. Pure.
+"""Recovery from a permanently lost Raft quorum: its preconditions, consequences and resulting metadata. Pure.
 
-A majority that is lost for ever leaves metadata that nobody may change. ``dsdbd recover`` lets one node that is left
-vote alone, by the newest metadata that it has. The others may come back and, being a majority by their own log, elect a
-leader of their own. So the time of the recovery becomes part of the cluster's name in Raft, in the metadata and in the
-probes of every node:
+Without a quorum, the metadata cannot change. ``dsdbd recover`` makes one surviving node the sole voter, using the
+newest metadata that it has. The lost nodes could return and, forming a majority by their own logs, elect a separate
+leader. To prevent this, the recovery time becomes part of the cluster's Raft name, the metadata and every probe:
 
-- Nodes from before and after a recovery refuse each other's Raft connections, also those of versions without this rule.
-- A node that learns of a newer recovery lays its Raft log aside, follows the recovered metadata, and gets its vote
-  again from their leader (``dsdbd.cluster.own_vote``). It asks before it starts Raft, and with every probe.
-- The index of the metadata continues at the time in microseconds: no former voter can have reached it, so that every
-  node takes the recovered metadata for the newer ones.
-- Numbers that the lost nodes may have given to shards and nodes are left out. A node that comes back with such a shard
-  writes its points again (``services.placement.unknown_shards``).
+- Recovered and unrecovered nodes reject each other's Raft connections, even on versions that predate this feature.
+- A node that learns of a newer recovery moves its Raft log aside, follows the recovered metadata, and is promoted again
+  by the new leader (``dsdbd.cluster.own_vote``). It checks before starting Raft and on every probe.
+- The metadata index jumps to the current time in microseconds, which no previous voter can have reached, so every node
+  treats the recovered metadata as newer.
+- Shard and node IDs that the lost nodes may have assigned are skipped. A node that returns with such a shard rewrites
+  its points (``services.placement.unknown_shards``).
 
-Of two recoveries the later one counts. What a majority that was only cut off has changed meanwhile stays in the log
-that it lays aside.
+If two recoveries conflict, the later one wins. Changes made by a majority that was only partitioned survive only in the
+Raft logs that its nodes move aside.
 """
 
 from __future__ import annotations
@@ -36,25 +35,25 @@ _NS_PER_SHARD_ID = 10**7
 """Shard IDs continue at least at the number of these intervals since the epoch, 2026-01-01. A recovery therefore also
 skips the IDs that were assigned after an earlier recovery which the surviving node never heard of."""
 _SKIPPED_NODES = 16
-"""Few, because the lowest ten bits of a node's number are in the versions of its writes."""
+"""The number of node IDs that a recovery skips. It is small because write versions hold only ten bits of the ID."""
 
 _TOLD_NS = 7 * 86_400 * 10**9
 
 
 class Witness(msgspec.Struct, frozen=True):
-    """What another member answered when it was asked who it is."""
+    """The metadata status that another member reported during a recovery survey."""
 
     applied_index: int
     recovered_ns: int = 0
     leader: str = ""
     voters: tuple[str, ...] = ()
-    """Empty where it has no vote."""
+    """The voters that the member knows; empty if it is not a voter."""
 
 
 class Survey(msgspec.Struct, frozen=True):
-    """What a stopped node knows: its address, the voters, the last index it has, and who answered, by address.
+    """The input to a recovery decision: a stopped node's own state and the responses of its peers by address.
 
-    ``own_voters`` is empty at a node without a vote.
+    ``own_voters`` is empty if the node is not a voter.
     """
 
     tcp_addr: str
@@ -65,19 +64,19 @@ class Survey(msgspec.Struct, frozen=True):
 
     @property
     def voters(self) -> frozenset[str]:
-        """The voters as this node or another one knows them; where nobody does, the meta nodes that do not answer."""
+        """The voters known to this node or a peer; if none are known, the unreachable meta nodes."""
         told = next((answer.voters for answer in self.answers.values() if answer.voters), ())
         silent = {node.tcp_addr for node in self.state.meta_nodes} - self.answers.keys() - {self.tcp_addr}
         return self.own_voters or frozenset(told) or frozenset(silent)
 
     @property
     def given_up(self) -> tuple[str, ...]:
-        """The other voters that do not answer."""
+        """The other voters that are unreachable, which the recovery removes."""
         return tuple(sorted(self.voters - {self.tcp_addr} - self.answers.keys()))
 
 
 def refusal(survey: Survey) -> str:
-    """Why a recovery at this node would be wrong; empty where it is what is needed."""
+    """Return the reason why this node must not be recovered, or "" if recovery is appropriate."""
     newest = max(survey.answers, key=lambda address: survey.answers[address].recovered_ns, default="")
     if newest and survey.answers[newest].recovered_ns > survey.state.recovered_ns:
         return f"{newest} was recovered already: start this node, and it joins that one by itself"
@@ -101,7 +100,7 @@ def refusal(survey: Survey) -> str:
 
 
 def consequences(survey: Survey, written_ns: int) -> str:
-    """What a recovery at this node does, for the person who decides; ``written_ns``: age of its newest metadata."""
+    """Describe the effects of a recovery for the operator; ``written_ns`` is the last metadata write time."""
     state, lost = survey.state, ", ".join(survey.given_up)
     answering = {survey.tcp_addr, *survey.answers}
     owners = {node.id for node in state.data_nodes if node.tcp_addr in answering}
@@ -123,7 +122,7 @@ Their points are kept: "dsdb status" lists the shards that this node does not kn
 
 
 def recovered(survey: Survey, now_ns: int) -> MetaState:
-    """The metadata after a recovery at this node."""
+    """Return the metadata that results from a recovery on this node."""
     state = survey.state
     now_ns = max(now_ns, state.recovered_ns + 1)
     first_shard = state.max_shard_id + 1
@@ -140,12 +139,12 @@ def recovered(survey: Survey, now_ns: int) -> MetaState:
 
 
 def is_given_up(state: MetaState, shard_id: int) -> bool:
-    """Whether only former voters can have made a shard, so that these metadata do not know it."""
+    """Return True if a shard ID is in a range skipped by a recovery, so only lost voters can have created it."""
     return any(one.first_shard <= shard_id < one.end_shard for one in state.recoveries)
 
 
 def notices(state: MetaState, now_ns: int) -> list[str]:
-    """Sentences about recoveries of the last days, for administrators: what is missing is theirs to find."""
+    """Return a notice for each recovery in the last week, so that administrators can check for lost changes."""
     return [
         f"a lost majority was ended at {one.tcp_addr} on {utc(one.at_ns)}: the votes of {', '.join(one.given_up)} were "
         "given up. Metadata changes that only these nodes had are missing, so dropped users and databases, revoked "
@@ -156,5 +155,5 @@ def notices(state: MetaState, now_ns: int) -> list[str]:
 
 
 def utc(at_ns: int) -> str:
-    """A time for people, to the second."""
+    """Format a timestamp as RFC 3339 in UTC, with second precision."""
     return datetime.fromtimestamp(at_ns // 10**9, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

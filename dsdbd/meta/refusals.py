@@ -1,4 +1,7 @@
-"""Refusals of metadata commands: a code that never changes, and the sentence that InfluxDB 1.x users know."""
+"""Errors for rejected metadata commands: a stable code and a message, matching InfluxDB 1.x where possible.
+
+Results are stored in the replicated state, so these messages must not change without a new feature level.
+"""
 
 from __future__ import annotations
 
@@ -8,13 +11,13 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 LISTED_SHARDS = 10
-"""A refusal names at most this many shards, so that it stays short."""
+"""The maximum number of shards listed in an error message."""
 NOT_REPLICATED = "shard not replicated"
-"""Beginning of the refusal to remove the last copy of a shard."""
+"""The prefix of the error for a command that would remove the last replica of a shard."""
 
 
 class Refusal(Exception):
-    """A handler refuses its command; ``apply`` turns it into the error of a Result."""
+    """Raised by a handler to reject its command; ``apply`` converts it into an error Result."""
 
     def __init__(self, code: str, message: str) -> None:
         super().__init__(message)
@@ -46,33 +49,33 @@ SENTENCES = {
     "no_data_nodes": "at least one node required",
     "time_out_of_range": "time outside range",
 }
-"""Sentences without a variable part, by code."""
+"""The fixed error messages, keyed by error code."""
 
 
 def refusal(code: str) -> Refusal:
-    """The refusal with that code and its sentence."""
+    """Return the Refusal for ``code``, with its fixed message."""
     return Refusal(code, SENTENCES[code])
 
 
 def shard_list(shard_ids: Sequence[int]) -> str:
-    """Ids of the first shards, and the number of the others."""
+    """Format the first few shard IDs, followed by a count of the rest."""
     listed = ", ".join(str(shard_id) for shard_id in shard_ids[:LISTED_SHARDS])
     more = f" and {len(shard_ids) - LISTED_SHARDS} more" if len(shard_ids) > LISTED_SHARDS else ""
     return listed + more
 
 
 def database_not_found(name: str) -> Refusal:
-    """No database has that name."""
+    """Return the error for a database that does not exist."""
     return Refusal("database_not_found", f"database not found: {name}")
 
 
 def policy_not_found(name: str) -> Refusal:
-    """The database has no such policy."""
+    """Return the error for a retention policy that does not exist."""
     return Refusal("retention_policy_not_found", f"retention policy not found: {name}")
 
 
 def policy_named_by_alias(name: str, real: str) -> Refusal:
-    """DROP names a policy by its alias, which other statements accept."""
+    """Return the error for a DROP that refers to a retention policy by its alias."""
     return Refusal(
         "retention_policy_not_found",
         f'retention policy not found: {name}: the policy that this name stands for is called "{real}"; '
@@ -81,27 +84,27 @@ def policy_named_by_alias(name: str, real: str) -> Refusal:
 
 
 def name_taken(kind: str, name: str) -> Refusal:
-    """UNDROP cannot restore an object under the name of another one."""
+    """Return the error for an UNDROP whose target name is already in use."""
     return Refusal("name_taken", f"{kind} {name} exists: bring back what was dropped under another name, with AS")
 
 
 def subscription_url_invalid(url: str) -> Refusal:
-    """The destination of a subscription is not an http, https or udp URL with a port."""
+    """Return the error for a subscription destination that is not an http, https or udp URL with a port."""
     return Refusal("subscription_url_invalid", f"invalid subscription URL: {url}")
 
 
 def shard_not_found(shard_id: int) -> Refusal:
-    """No live group has that shard."""
+    """Return the error for a shard that does not exist."""
     return Refusal("shard_not_found", f"shard not found: {shard_id}")
 
 
 def shards_not_replicated(shard_ids: Sequence[int]) -> Refusal:
-    """The command would remove the last copy of these shards."""
+    """Return the error for a command that would remove the last replica of the given shards."""
     return Refusal("shard_not_replicated", f"{NOT_REPLICATED}: {shard_list(shard_ids)}")
 
 
 def too_many_groups(allowed: int) -> Refusal:
-    """One command asks for more new shard groups than a write may create."""
+    """Return the error for a write that would create more shard groups than allowed."""
     return Refusal(
         "too_many_shard_groups",
         f"the points need more than {allowed} new shard groups: split the write by time",
@@ -109,17 +112,17 @@ def too_many_groups(allowed: int) -> Refusal:
 
 
 def move_impossible(shard_id: int, node_id: int, reason: str) -> Refusal:
-    """A copy cannot be assigned to this node."""
+    """Return the error for a shard transfer that cannot be assigned to a node."""
     return Refusal("move_impossible", f"shard {shard_id} cannot be copied to data node {node_id}: {reason}")
 
 
 def move_not_found(shard_id: int, node_id: int) -> Refusal:
-    """The node reports a complete copy, but its move was cancelled or never assigned."""
+    """Return the error for completing a shard transfer that was cancelled or never started."""
     return Refusal(
         "move_not_found", f"data node {node_id} is not taking a copy of shard {shard_id}: the move was cancelled"
     )
 
 
 def too_many_moves(allowed: int) -> Refusal:
-    """One command assigns more copies than it may."""
+    """Return the error for a command that starts more shard transfers than allowed."""
     return Refusal("too_many_moves", f"one command may order {allowed} copies of shards: send several")

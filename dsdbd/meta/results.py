@@ -1,4 +1,4 @@
-"""Results of metadata commands: a value, or the code and sentence of a refusal; all MessagePack."""
+"""The results of metadata commands, encoded as MessagePack: a value, or an error code and message."""
 
 from __future__ import annotations
 
@@ -10,17 +10,17 @@ from dsdbd.model.field_type import FieldType
 
 
 class _Value(msgspec.Struct, frozen=True, array_like=True, tag=True):
-    """Encoded as an array that begins with the tag: a name that never changes, because nodes store and send it."""
+    """The base class of result values, encoded as tagged arrays. Tags are stored and sent, so they never change."""
 
 
 class ClusterInitialized(_Value, frozen=True, tag="ClusterIs"):
-    """The id of the cluster."""
+    """The result of InitCluster, which holds the cluster ID."""
 
     cluster_id: str
 
 
 class NodeRegistered(_Value, frozen=True, tag="NodeIs"):
-    """The id of a registered node."""
+    """The result of a node registration, which holds the node ID."""
 
     id: int
 
@@ -32,13 +32,13 @@ class CoveringShardGroups(_Value, frozen=True, tag="ShardGroupsAre"):
 
 
 class ShardsOrphaned(_Value, frozen=True):
-    """Shards that lost their last copy, each with the node on which it begins empty (None: its group is deleted)."""
+    """The shards that lost their last replica, each with its new, empty owner (None if the group was deleted)."""
 
     shards: tuple[tuple[int, int | None], ...] = ()
 
 
 class FieldConflict(msgspec.Struct, frozen=True, array_like=True):
-    """A field that has another type than the requested one."""
+    """A field whose existing type differs from the requested type."""
 
     measurement: str
     field: str
@@ -54,10 +54,10 @@ class FixedFieldTypes(_Value, frozen=True, tag="FieldTypesAre"):
 
 
 class Undropped(_Value, frozen=True, tag="BroughtBack"):
-    """The place of a restored object: its database, and the policies that were restored.
+    """The result of Undrop: the database and retention policies that were restored.
 
-    ``beside``: the new name of the database or policy that was created in its place since; empty where there was none.
-    ``lost``: shards whose only copies were on nodes that were removed meanwhile; they begin empty.
+    ``beside`` is the new name of a database or retention policy that had taken the restored name, or "" if there was
+    none. ``lost`` lists the shards that are restored empty because all their owners have since been removed.
     """
 
     database: str
@@ -70,7 +70,7 @@ Value = ClusterInitialized | NodeRegistered | CoveringShardGroups | ShardsOrphan
 
 
 class Failure(msgspec.Struct, frozen=True, array_like=True):
-    """A refusal: a code that never changes, and the sentence for the user."""
+    """The error of a rejected command: a stable code and a message for the user."""
 
     code: str
     message: str
@@ -94,15 +94,12 @@ _decoder = msgpack_decoder(Result)
 
 
 def encode_result(result: Result) -> bytes:
-    """The result as bytes, for the proposer."""
+    """Encode a result for the proposer."""
     return _encoder.encode(result)
 
 
 def decode_result(data: bytes) -> Result:
-    """The result in ``data``.
-
-    Raises ValueError: the bytes are no result.
-    """
+    """Decode a result. Raises ValueError if the bytes are malformed."""
     try:
         return _decoder.decode(data)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:

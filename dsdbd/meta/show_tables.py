@@ -1,4 +1,4 @@
-"""Tables of the SHOW statements about metadata, as InfluxDB 1.x prints them."""
+"""Builds the result tables of the metadata SHOW statements, in InfluxDB 1.x format."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Table(NamedTuple):
 
 
 def duration_text(duration_ns: int) -> str:
-    """A duration as Go prints it: ``0s``, ``168h0m0s``, ``1h30m0s``, ``1.5s``, ``10ms``."""
+    """Format a duration as Go does: ``0s``, ``168h0m0s``, ``1h30m0s``, ``1.5s``, ``10ms``."""
     if duration_ns < 0:
         return "-" + duration_text(-duration_ns)
     for unit, name in ((1, "ns"), (10**3, "µs"), (10**6, "ms")):
@@ -46,19 +46,19 @@ def duration_text(duration_ns: int) -> str:
 
 
 def time_text(time_ns: int) -> str:
-    """An instant as RFC 3339 in UTC, cut to the second."""
+    """Format a timestamp as RFC 3339 in UTC, truncated to the second."""
     return datetime.fromtimestamp(time_ns // 10**9, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def show_databases(state: MetaState) -> Table:
-    """Names of all databases, in order of creation."""
+    """Return the names of all databases, in order of creation."""
     return Table("databases", ("name",), [(name,) for name in state.databases])
 
 
 def show_retention_policies(state: MetaState, database_name: str) -> Table:
-    """Policies of a database, in order of creation. Raises NotFound.
+    """Return a database's retention policies, in order of creation. Raises NotFound.
 
-    The column for the consistency level is there only where a policy has one, because programs address columns by their
+    The consistency column is included only if a retention policy sets a level, because clients address columns by
     position.
     """
     owner = lookups.database(state, database_name)
@@ -81,7 +81,7 @@ def show_retention_policies(state: MetaState, database_name: str) -> Table:
 
 
 def show_servers(state: MetaState) -> list[Table]:
-    """Data nodes, meta nodes, and query nodes where there are any; rows sorted by id."""
+    """Return tables of the data nodes, the meta nodes and any query nodes, sorted by ID."""
     columns = ("id", "http_addr", "tcp_addr")
     lists: list[tuple[str, Sequence[Node]]] = [("data_nodes", state.data_nodes), ("meta_nodes", state.meta_nodes)]
     lists += [("query_nodes", state.query_nodes)] if state.query_nodes else []
@@ -89,7 +89,7 @@ def show_servers(state: MetaState) -> list[Table]:
 
 
 def show_shards(state: MetaState) -> list[Table]:
-    """One table per database; owners are ids of data nodes, ``1,2``."""
+    """Return one table of shards per database, with owners as comma-separated data node IDs."""
     columns = ("id", "database", "retention_policy", "shard_group", "start_time", "end_time", "expiry_time", "owners")
     tables = {name: Table(name, columns, []) for name in state.databases}
     for place in lookups.all_shards(state):
@@ -100,7 +100,7 @@ def show_shards(state: MetaState) -> list[Table]:
 
 
 def show_shard_groups(state: MetaState) -> Table:
-    """Live groups of all databases."""
+    """Return the live shard groups of all databases."""
     columns = ("id", "database", "retention_policy", "start_time", "end_time", "expiry_time")
     rows: list[tuple[Cell, ...]] = [
         (group.id, owner.name, policy.name, *_span(policy, group))
@@ -112,7 +112,7 @@ def show_shard_groups(state: MetaState) -> Table:
 
 
 def show_dropped(state: MetaState, sizes: Mapping[int, int]) -> Table:
-    """Objects that UNDROP can restore, oldest drop first; ``sizes``: bytes of shards, all copies together."""
+    """Return the objects that UNDROP can restore, oldest first; ``sizes`` has each shard's total bytes."""
     rows: list[tuple[Cell, ...]] = []
     for entry in state.dropped:
         shards = [place.shard.id for place in lookups.shards_of(entry.content)]
@@ -123,18 +123,18 @@ def show_dropped(state: MetaState, sizes: Mapping[int, int]) -> Table:
 
 
 def show_users(state: MetaState) -> Table:
-    """All users, in order of creation."""
+    """Return all users, in order of creation."""
     return Table("", ("user", "admin"), [(user.name, user.admin) for user in state.users.values()])
 
 
 def show_grants(state: MetaState, user_name: str) -> Table:
-    """Privileges of one user, sorted by database. Raises NotFound."""
+    """Return a user's privileges, sorted by database. Raises NotFound."""
     held = sorted(lookups.user(state, user_name).privileges.items())
     return Table("", ("database", "privilege"), [(name, _PRIVILEGE_TEXT[privilege]) for name, privilege in held])
 
 
 def show_continuous_queries(state: MetaState) -> list[Table]:
-    """One table per database, also for those without continuous queries."""
+    """Return one table of continuous queries per database, including databases that have none."""
     return [
         Table(owner.name, ("name", "query"), [(query.name, query.query) for query in owner.continuous_queries.values()])
         for owner in state.databases.values()
@@ -142,7 +142,7 @@ def show_continuous_queries(state: MetaState) -> list[Table]:
 
 
 def show_subscriptions(state: MetaState) -> list[Table]:
-    """One table per database that has subscriptions."""
+    """Return one table for each database that has subscriptions."""
     tables = []
     for owner in state.databases.values():
         rows: list[tuple[Cell, ...]] = [

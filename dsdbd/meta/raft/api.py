@@ -33,7 +33,7 @@ class RaftTimings(msgspec.Struct, frozen=True):
     """Raft timeouts in seconds, which must be the same on all voters."""
 
     election_timeout_s: float = 1.0
-    """Silence of the leader after which a node campaigns: a random time between this and twice this."""
+    """A node campaigns after not hearing from the leader for a random time of 1 to 2 times this value."""
     leader_lease_s: float = 0.8
     """A leader steps down if it has not heard from a majority for this long."""
     append_period_s: float = 0.1

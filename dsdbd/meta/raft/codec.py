@@ -1,4 +1,4 @@
-"""MessagePack for everything Raft sends or stores; nothing received can name a type, import a module or run code."""
+"""MessagePack encoding for all Raft data. Received data cannot select a type, import a module or run code."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ def encode(value: object) -> bytes:
 
 
 def decode(data: bytes | memoryview) -> Any:
-    """Decode what ``encode`` made; arrays become lists. Raises ValueError for anything that is not MessagePack.
+    """Decode the output of ``encode``; arrays become lists. Raises ValueError for invalid MessagePack.
 
-    Extension types come out as inert ``msgspec.msgpack.Ext`` values.
+    Extension types are returned as inert ``msgspec.msgpack.Ext`` values.
     """
     try:
         return _decoder.decode(data)

@@ -1,7 +1,7 @@
-"""The Raft algorithm of pysyncobj, with the faults of the library corrected. Every method runs on the Raft thread.
+"""The Raft algorithm from pysyncobj, with the library's bugs fixed. It runs on the Raft thread.
 
-``RaftCore`` overrides private methods of pysyncobj 0.3.17, by their mangled names; each override names the fault that
-it corrects. tests/sim runs this class under thousands of crashes, power cuts and partitions.
+``RaftCore`` overrides private methods of pysyncobj 0.3.17 by their mangled names, and each override documents the bug
+that it fixes. tests/sim runs this class under thousands of crashes, power cuts and partitions.
 """
 
 from __future__ import annotations
@@ -31,16 +31,16 @@ log = structlog.get_logger("raft")
 COMPACT_ENTRIES: Final = 5000
 CHUNK_BYTES: Final = 1 << 20
 ANNOUNCE_COMMIT_S: Final = 0.001
-"""Time in which the next append may carry a new commit index to the followers; then it gets a message of its own."""
+"""How long a new commit index waits to be piggybacked on an append before it is sent in its own message."""
 NEVER_S: Final = float("inf")
 
 Callback = Callable[[Any, int], None]
 
 
 class RaftCore(CoreStatus):
-    """One Raft node. ``transport`` is a peers.PeerTransport, or that of the simulation.
+    """One Raft node. ``transport`` is a peers.PeerTransport or a simulated transport.
 
-    Raises CorruptData or OSError when the journal does not continue the snapshot.
+    Raises CorruptData or OSError if the journal does not follow on from the snapshot.
     """
 
     def __init__(
@@ -62,7 +62,7 @@ class RaftCore(CoreStatus):
         self.journal = journal
         self.fatal: DSDBError | None = None
         self.abstains = False
-        """Does not vote: with an older copy of its directory it could vote twice, or for a candidate that is behind."""
+        """Whether the node withholds its vote, because with a stale directory it could vote twice or wrongly."""
         self.on_role: Callable[[int, int], None] | None = None
         self._network: Any = transport
         self.disk_space = disk_space
@@ -96,13 +96,13 @@ class RaftCore(CoreStatus):
         self._publish_voters()
         self._campaign_soon()
         if recovery.members == {self_address}:
-            # The only voter leads at once.
+            # A sole voter becomes the leader immediately.
             self._SyncObj__raftElectionDeadline = 0
 
     # --- commands
 
     def submit(self, command: bytes, callback: Callback) -> None:
-        """Queue a command; the empty one is a barrier, answered with its u64 index without asking the machine."""
+        """Queue a command. An empty command is a barrier, which returns its u64 index and is not applied."""
         if self.is_leader and not self.disk_space.admits(command):
             callback(None, DISK_FULL)
             return
@@ -113,7 +113,7 @@ class RaftCore(CoreStatus):
         self._applyCommand(encode_change(change), callback, library.ENTRY_MEMBERSHIP)
 
     def forget(self, callback: Callback) -> None:
-        """Drop the callback of a forwarded command whose answer was lost; the library would never drop it."""
+        """Drop the callback of a forwarded command whose response was lost, which the library would leak."""
         waiting = self._SyncObj__commandsWaitingReply
         for request_id in [key for key, value in waiting.items() if value is callback]:
             del waiting[request_id]
@@ -125,7 +125,7 @@ class RaftCore(CoreStatus):
             callback(None, FAIL_REASON.MISSING_LEADER)
 
     def _SyncObj__doApplyCommand(self, command: bytes) -> Any:  # noqa: N802
-        """Apply a committed entry. The library retries a raising command for ever, which would end all service."""
+        """Apply a committed entry, catching errors because the library would retry a failing command forever."""
         if command[0] != library.ENTRY_COMMAND:
             # A membership change takes effect when it is appended; the library's code versions are never used.
             return None
@@ -149,10 +149,10 @@ class RaftCore(CoreStatus):
         self.machine.load(state)
 
     def wants_snapshot(self, header: SnapshotHeader) -> bool:
-        """Whether a snapshot from the leader replaces the log (Raft, section 7).
+        """Return True if a snapshot from the leader must replace the log (Raft, section 7).
 
-        The library always deletes the log, and with it entries that this node has acknowledged. Here the log stays when
-        it already has the snapshot's last entry, and is acknowledged exactly up to that.
+        The library always deletes the log, including entries that this node has acknowledged. This method keeps the log
+        if it already contains the snapshot's last entry, and acknowledges exactly up to that entry.
         """
         entry = header.entry
         held = self.journal.at(entry.log_index)
@@ -164,7 +164,7 @@ class RaftCore(CoreStatus):
         return True
 
     def _SyncObj__loadDumpFile(self, clearJournal: bool) -> None:  # noqa: N802, N803
-        """Load the stored snapshot. The library ignores every failure and acknowledges; here a failure is fatal."""
+        """Load the stored snapshot, treating a failure as fatal; the library would ignore it and acknowledge."""
         if clearJournal and self._ack_snapshot is not None:
             return
         self._load_complete = False
@@ -175,7 +175,7 @@ class RaftCore(CoreStatus):
             )
         if not self._starting:
             voted, self.is_voter = self.is_voter, self.self_address in self.store.voters
-            # No log may still have the entry that removed this voter, but the snapshot has the voters.
+            # The entry that removed this voter may have been compacted away, but the snapshot lists the voters.
             self._told_removed = not self.is_voter and (voted or self._told_removed)
             self._publish_voters()
         applied = self.raftLastApplied
@@ -184,19 +184,22 @@ class RaftCore(CoreStatus):
         self._fail_waiting([index for index in waiting if index <= applied])
 
     def _SyncObj__onSetCodeVersion(self, version: int) -> None:  # noqa: N802
-        """Note that a snapshot is loaded: the library calls this last."""
+        """Record that a snapshot was loaded; the library calls this method as the last step of loading."""
         self._load_complete = True
         super()._SyncObj__onSetCodeVersion(version)
 
     # --- membership
 
     def _SyncObj__updateClusterConfiguration(self, nodes: list[Node]) -> None:  # noqa: N802
-        """Take over the voters of a snapshot, except at the start, where the log has newer ones."""
+        """Adopt the voters from a snapshot, except at startup, when the log has a newer configuration."""
         if not self._starting:
             super()._SyncObj__updateClusterConfiguration(nodes)
 
     def _SyncObj__changeCluster(self, request: list[Any]) -> bool:  # noqa: N802
-        """Accept one change at a time, as two could give two majorities. The library's own check is never reached."""
+        """Allow one membership change at a time, because two could create disjoint majorities.
+
+        The library has such a check, but it is never reached.
+        """
         if any(parse_change(entry.command) for entry in self.journal.after(self.raftCommitIndex)):
             return False
         if self._SyncObj__noopIDx is None:
@@ -204,7 +207,7 @@ class RaftCore(CoreStatus):
         return bool(super()._SyncObj__changeCluster(request))
 
     def _SyncObj__doChangeCluster(self, request: list[Any], reverse: bool = False) -> bool:  # noqa: N802
-        """Apply a change, or revert it when its entry is rolled back."""
+        """Apply a membership change, or revert it when its entry is rolled back."""
         operation, address = request[0], request[1]
         if address != self.self_address:
             changed = bool(super()._SyncObj__doChangeCluster((operation, address), reverse))
@@ -225,15 +228,15 @@ class RaftCore(CoreStatus):
         return False
 
     def told_not_a_member(self) -> None:
-        """Note a message of the leader that this node is not a member."""
+        """Record that the leader has reported that this node is not a member."""
         self._told_removed = True
 
     # --- elections
 
     def _SyncObj__connectedToAnyone(self) -> bool:  # noqa: N802
-        """Whether to campaign; the library calls this exactly when the election timer has fired."""
+        """Return True to start an election; the library calls this exactly when the election timer fires."""
         if not self._leader_alive():
-            # Also on a node that cannot campaign, which would otherwise report its last leader for ever.
+            # Do this even on a node that cannot campaign, which would otherwise report its last leader forever.
             self._lose_leader()
         if not self.is_voter:
             return False
@@ -253,15 +256,15 @@ class RaftCore(CoreStatus):
         return step is Step.CAMPAIGN
 
     def _lose_leader(self) -> None:
-        """Reset a silent leader: the library would continue to forward commands to it."""
+        """Forget an unresponsive leader, to which the library would keep forwarding commands."""
         if self._SyncObj__raftLeader is not None:
             self._SyncObj__raftLeader = None
             self._SyncObj__onLeaderChanged()
 
     def peer_lost(self, node: Node) -> None:
-        """Campaign soon, instead of after a full timeout, when the lost connection was that to the leader.
+        """Shorten the election timeout if the lost connection was to the leader.
 
-        Only a majority that lost the leader can elect another: nodes that still hear from it refuse.
+        This is safe because nodes that still hear from the leader reject the vote request.
         """
         if self.is_leader or self._SyncObj__raftLeader != node:
             return
@@ -294,7 +297,7 @@ class RaftCore(CoreStatus):
             self.on_role(old, new)
 
     def _fail_waiting(self, indexes: list[int]) -> None:
-        """Answer callers that the library would leave waiting: the outcome of their commands is unknown here."""
+        """Fail the commands at ``indexes`` with an unknown outcome; the library would leave their callers waiting."""
         for index in indexes:
             for _, callback in self._SyncObj__commandsWaitingCommit.pop(index):
                 callback(None, FAIL_REASON.UNKNOWN_OUTCOME)
@@ -302,9 +305,9 @@ class RaftCore(CoreStatus):
     # --- messages
 
     def outgoing(self, message: Message) -> Message | None:
-        """Prepare a message for sending; None when it must not be sent.
+        """Prepare a message for sending, or return None if it must not be sent.
 
-        An acknowledgement or a vote is sent only after the journal is synced.
+        The journal is synced before any acknowledgement or vote is sent.
         """
         if self.fatal is not None:
             return None
@@ -317,14 +320,14 @@ class RaftCore(CoreStatus):
             self._forwarded_index = message.get("log_idx", self._forwarded_index)
         if kind == "next_node_idx" and message["success"] and self._ack_snapshot is not None:
             message["next_node_idx"], self._ack_snapshot = self._ack_snapshot, None
-        # The library's acknowledgements have no term: a late one of an older term would count.
+        # Add the term, which the library's acknowledgements lack, so that a late one from an older term is ignored.
         message["rt"] = self.raftCurrentTerm
         if kind == "request_vote" and self.prevote.transferring:
             message["transfer"] = True
         return message
 
     def incoming(self, node: Node, message: Message) -> bool:
-        """Handle a checked message; True passes it on to the library."""
+        """Handle a validated message, and return True if the library should also process it."""
         if self.fatal is not None:
             return False
         match message["type"]:
@@ -338,8 +341,8 @@ class RaftCore(CoreStatus):
                     self.prevote.grant(node.id, message["round"], len(self.voters), monotonic_s())
                 return False
             case "request_vote":
-                # A node that hears from its leader does not vote for another (thesis 4.2.3). It votes for candidates
-                # that its own configuration does not have: theirs may be newer.
+                # A node that hears from its leader does not vote for another (thesis 4.2.3). It does vote for
+                # candidates outside its own configuration, because their configuration may be newer.
                 return bool(message.get("transfer")) or not self._leader_alive()
             case "response_vote":
                 return node in self._SyncObj__otherNodes
@@ -369,7 +372,7 @@ class RaftCore(CoreStatus):
 
     def _admit_append(self, node: Node, message: Message) -> bool:
         if message["term"] < self.raftCurrentTerm:
-            # The library does not answer, and the stale leader would never learn of the newer term.
+            # The library does not respond, so the stale leader would never learn of the newer term.
             refusal = {"type": "next_node_idx", "next_node_idx": 0, "reset": False, "success": False}
             self._network.send(node, refusal)
             return False
@@ -391,9 +394,9 @@ class RaftCore(CoreStatus):
         return None if entry is None else entry.term
 
     def _acknowledge_known(self, node: Node, message: Message) -> None:
-        """Acknowledge an append without new entries, and leave the entries behind it in the log.
+        """Acknowledge an append that has no new entries, without truncating the entries that follow it.
 
-        The library gets it as a heartbeat without entries, whose commit index goes as far as the log is verified.
+        The library receives it as an empty heartbeat whose commit index is capped at the verified part of the log.
         """
         verified = message["prevLogIdx"]
         kept = {key: message[key] for key in ("type", "term", "rt")}
@@ -403,20 +406,20 @@ class RaftCore(CoreStatus):
         self._network.send(node, answer)
 
     def _take_acknowledgement(self, node: Node, message: Message) -> None:
-        """Pass an acknowledgement to the leader's library, which must not send entries again that are on their way."""
+        """Pass an acknowledgement to the library, and stop it from resending entries that are in flight."""
         next_index = self._SyncObj__raftNextIndex
         sent = next_index.get(node, 0)
         self._SyncObj__onMessageReceived(node, message)
         if message["success"] and not message["reset"] and node in next_index:
             next_index[node] = max(next_index[node], sent)
         elif next_index.get(node, sent) < sent and monotonic_s() >= self._resend_s:
-            # The follower misses entries: send them now, once for all appends that are on their way.
+            # The follower is missing entries: resend them now, once for all appends in flight.
             self._resend_s, self._sent_index = monotonic_s() + self.timings.append_period_s, 0
 
     # --- the tick
 
     def _onTick(self, timeToWait: float = 0.0) -> None:  # noqa: N802, N803
-        """Do everything that is due; raises RaftStopped after a fatal error."""
+        """Run one Raft tick. Raises RaftStopped after a fatal error."""
         if self.fatal is not None:
             raise RaftStopped
         if self.is_leader and self._majority_answers(self.timings.leader_lease_s):
@@ -432,15 +435,16 @@ class RaftCore(CoreStatus):
             self.prevote.transferring = False
 
     def _append_and_send(self) -> None:
-        """Append the commands that were proposed since the last tick, and send them in one message.
+        """Append the commands proposed since the last tick, and send them in one message.
 
-        The followers write them while this node does (thesis 10.2.1): an append does not acknowledge anything about the
-        sender's own log. After a crash between the two this node gets the entries back from the next leader.
+        Followers write them in parallel with the leader (thesis 10.2.1), which is safe because an append promises
+        nothing about the sender's own log. If the leader crashes before its sync, it gets the entries back from the
+        next leader.
         """
         try:
             self._checkCommandsToApply()
         except OSError as error:
-            # The entries before are sound, and without heartbeats a full disk would also end the leadership.
+            # The earlier entries are intact. Keep sending heartbeats, so that a full disk does not cost the leadership.
             self.storage_failed(error)
             if self.fatal is not None:
                 raise RaftStopped from error
@@ -448,27 +452,27 @@ class RaftCore(CoreStatus):
             self._SyncObj__sendAppendEntries()
 
     def _SyncObj__sendAppendEntries(self) -> None:  # noqa: N802
-        """Send every peer its missing entries, and note the indexes that they learn with them."""
+        """Send every peer its missing entries, and record the last index and commit index that were sent."""
         self._sent_index, self._announced_commit = self.journal.last.log_index, self.raftCommitIndex
         self.announce_commit_at_s = NEVER_S
         super()._SyncObj__sendAppendEntries()
 
     def _announce_commit(self) -> None:
-        """Send followers the commit index: at once when a proposer waits there, else with the next append, or soon."""
+        """Send the commit index to followers: immediately if a proposer is waiting on one, otherwise shortly."""
         if self._forwarded_index > self._announced_commit:
             self._SyncObj__sendAppendEntries()
         elif self.announce_commit_at_s == NEVER_S:
             self.announce_commit_at_s = monotonic_s() + ANNOUNCE_COMMIT_S
 
     def _bound_journal(self) -> None:
-        """Compact by size, too: five thousand large commands would be more than a gigabyte."""
+        """Also compact the journal by size, because five thousand large commands could exceed a gigabyte."""
         if self.journal.compactions != self._compactions:
             self._compactions, self._compacted_bytes = self.journal.compactions, self.journal.size_bytes
         elif self.journal.size_bytes - self._compacted_bytes > library.JOURNAL_GROWTH_BYTES:
             self.forceLogCompaction()
 
     def _SyncObj__deleteEntriesTo(self, index: int) -> None:  # noqa: N802
-        """Remove the entries before a snapshot from the log; without disk space it stays long, which is harmless."""
+        """Remove the entries that a snapshot covers; on a full disk they are kept, which is harmless."""
         try:
             super()._SyncObj__deleteEntriesTo(index)
         except OSError as error:
@@ -483,14 +487,14 @@ class RaftCore(CoreStatus):
             self._fail(storage_error(f"the Raft journal {self.journal.path} could not be synced", error))
 
     def _SyncObj__setCurrentTerm(self, term: int, vote: str | None) -> None:  # noqa: N802
-        """Store term and vote; a node that cannot must not take part, or it could vote twice."""
+        """Persist the term and vote. A failure is fatal, because the node could otherwise vote twice."""
         try:
             super()._SyncObj__setCurrentTerm(term, vote)
         except OSError as error:
             self._fail(storage_error(f"the vote could not be stored in the Raft journal {self.journal.path}", error))
 
     def storage_failed(self, error: OSError) -> None:
-        """Handle a failed write of the log: a full disk may get space again, any other error is fatal."""
+        """Handle a failed journal write. A full disk is recoverable; any other error is fatal."""
         if is_disk_full(error):
             self.disk_space.ran_out()
             log.error("no disk space for the Raft journal", path=str(self.journal.path), reason=str(error))

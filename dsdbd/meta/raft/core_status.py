@@ -1,4 +1,4 @@
-"""Status of a Raft core: role, voters, quorum, progress. Any thread may read it; only the Raft thread changes it."""
+"""The read-only view of a Raft core: role, voters, quorum and progress. Any thread may read it."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ _INITIAL_INDEX: Final = 1
 
 
 class CoreStatus(library.SyncObj):  # type: ignore[misc]  # the library is untyped
-    """The part of RaftCore that reads; RaftCore adds the methods that change something.
+    """The read-only methods of RaftCore, which adds the methods that change state.
 
-    It is a base class because the library's state is in private attributes of this very object.
+    This is a base class because the library keeps its state in private attributes of the same object.
     """
 
     _SyncObj__raftLeader: Any
@@ -40,45 +40,45 @@ class CoreStatus(library.SyncObj):  # type: ignore[misc]  # the library is untyp
 
     @property
     def is_leader(self) -> bool:
-        """Whether this node believes that it leads."""
+        """Whether this node believes that it is the leader."""
         return bool(self._SyncObj__raftState == LEADER)
 
     @property
     def role(self) -> Role:
-        """The node's role."""
+        """The node's Raft role: leader, follower, candidate or learner."""
         if not self.is_voter:
             return "learner"
         return ("follower", "candidate", "leader")[self._SyncObj__raftState]
 
     @property
     def leader(self) -> str | None:
-        """Address of the leader; None when this node knows none."""
+        """The leader's address, or None if no leader is known."""
         node = self._SyncObj__raftLeader
         return None if node is None else str(node.id)
 
     @property
     def removed(self) -> bool:
-        """Whether the committed configuration of the cluster had this node once, and has it no longer."""
+        """Whether this node has been removed from the cluster's committed Raft configuration."""
         if self.is_voter:
             return self._told_removed
         return self._told_removed or (self._removal_index is not None and self._removal_index <= self.raftCommitIndex)
 
     @property
     def has_quorum(self) -> bool:
-        """Whether this node leads and a majority answers, or it follows a leader that sends heartbeats."""
+        """Whether this node is a leader that can reach a majority, or a follower that receives heartbeats."""
         if self.is_leader:
             return self._majority_answers(self.timings.election_timeout_s)
         return self._SyncObj__raftLeader is not None and self._leader_alive()
 
     def vote_is_certain(self) -> bool:
-        """Whether this node is a voter by a committed entry, and not only by one that may be rolled back."""
+        """Return True if this node is a voter through a committed entry, which cannot be rolled back."""
         own = Change("add", self.self_address)
         return self.is_voter and not any(
             parse_change(e.command) == own for e in self.journal.after(self.raftCommitIndex)
         )
 
     def has_open_change(self) -> bool:
-        """Whether a membership change is not committed yet."""
+        """Return True if the log contains an uncommitted membership change."""
         return any(parse_change(entry.command) for entry in self.journal.after(self.raftCommitIndex))
 
     def is_removing(self, address: str) -> bool:
@@ -91,39 +91,39 @@ class CoreStatus(library.SyncObj):  # type: ignore[misc]  # the library is untyp
         return self.voters_at(self.raftCommitIndex)
 
     def is_isolated(self) -> bool:
-        """Whether no leader was heard for so long that the peers which should dial this node may not know it."""
+        """Return True if no leader has made contact for so long that peers may not know about this node."""
         since_s = max(self._leader_contact_s, self._started_s)
         return not self.is_leader and monotonic_s() - since_s > self.timings.dead_after_s
 
     def match_index(self, node: Node) -> int | None:
-        """Highest log index that ``node`` is known to hold; None unless this node leads."""
+        """Return the highest log index that ``node`` is known to hold, or None if this node is not the leader."""
         return self._SyncObj__raftMatchIndex.get(node) if self.is_leader else None
 
     def lag_of(self, node: Node) -> int | None:
-        """Return how many entries ``node`` lacks; None unless this node leads and ``node`` has acknowledged one."""
+        """Return how many entries ``node`` is behind, or None if this node is not leader or has no acknowledgement."""
         held = self.match_index(node)
         return None if held is None or held <= _INITIAL_INDEX else max(0, self.journal.last.log_index - held)
 
     def progress(self, node: Node) -> tuple[object, ...]:
-        """Values of which at least one changes when a message of ``node`` gives the next tick something to do."""
+        """Return a fingerprint that changes whenever a message from ``node`` creates work for the next tick."""
         commit_index = self._SyncObj__raftCommitIndex
         # A node whose log ends before the commit index cannot commit anything new.
         held = max(self._SyncObj__raftMatchIndex.get(node, 0), commit_index)
         return self.journal.last, self._sent_index, commit_index, held, self.fatal
 
     def has_work(self) -> bool:
-        """Whether a tick is due at once: entries are to be applied, or the leader's own appends to be synced."""
+        """Return True if a tick is due now, to apply committed entries or to sync the leader's appends."""
         return self.raftLastApplied < self.raftCommitIndex or (self.is_leader and self.journal.has_unsynced)
 
     def tick_delay_s(self) -> float:
-        """Time until the next tick is due when nothing happens: for a heartbeat, or to check the election timer."""
+        """Return the idle time until the next tick, which sends a heartbeat or checks the election timer."""
         period_s = self.timings.append_period_s
         if not self.is_leader:
             return period_s
         return min(period_s, max(0.005, self._SyncObj__newAppendEntriesTime - monotonic_s() + 0.001))
 
     def voters_at(self, index: int) -> tuple[str, ...]:
-        """The voters as of the entry ``index``; later entries must still be in the log."""
+        """Return the voters as of the entry ``index``; all later entries must still be in the log."""
         return tuple(sorted(members_before(self.voters, self.journal.after(index))))
 
     def _publish_voters(self) -> None:

@@ -1,4 +1,4 @@
-"""Failures of a Raft node: a full disk, damaged storage, a defect of the state machine."""
+"""Errors of a Raft node: a full disk, corrupt storage, or a bug in the state machine."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ from dsdbd.errors import DSDBError, StorageCorrupt, StorageFailed, StorageFull
 from dsdbd.system.free_space import FULL_ERRNOS
 
 DISK_FULL: Final = 100
-"""Failure code beside those of the library: the leader has no disk space for another entry."""
+"""A failure code in addition to the library's codes: the leader has no disk space for another entry."""
 
 
 class RaftStopped(Exception):
-    """The node must not continue after an error, which is in ``RaftCore.fatal``."""
+    """The Raft node has stopped after a fatal error, which is stored in ``RaftCore.fatal``."""
 
 
 class ApplyFailed:
-    """Result of a command on which the state machine raised."""
+    """The result of a command for which the state machine raised an exception."""
 
     def __init__(self, index: int, error: Exception) -> None:
         self.index = index
@@ -25,12 +25,12 @@ class ApplyFailed:
 
 
 def is_disk_full(error: Exception) -> bool:
-    """Whether disk space, or a quota, ran out."""
+    """Return True if ``error`` indicates a full disk or an exceeded quota."""
     return isinstance(error, OSError) and error.errno in FULL_ERRNOS
 
 
 def read_file(path: Path) -> bytes:
-    """The content of a file. Raises OSError with the name of the file, also where only a page cannot be read."""
+    """Return a file's contents. Any OSError includes the file name, even for a failed read."""
     try:
         return path.read_bytes()
     except OSError as error:
@@ -39,7 +39,7 @@ def read_file(path: Path) -> bytes:
 
 
 def storage_error(what: str, error: Exception) -> DSDBError:
-    """The error that ends the daemon after a failure of journal or snapshot."""
+    """Return the fatal error to report after a journal or snapshot failure."""
     if is_disk_full(error):
         return StorageFull(f"{what}: the disk is full; free space and start again")
     if isinstance(error, OSError):

@@ -1,8 +1,8 @@
-"""The only import of pysyncobj: its names, its configuration, and MessagePack in place of its pickles.
+"""The only module that imports pysyncobj; it configures the library and replaces pickle with MessagePack.
 
-pysyncobj 0.3.17 unpickles all bytes that it receives. So importing this module replaces every serialisation function of
-the library by MessagePack, and its ``pickle`` by an object that refuses. tests/meta/raft/test_library.py fails when a
-file of the library, or a private name that RaftCore overrides, changes.
+pysyncobj 0.3.17 unpickles everything that it receives. Importing this module therefore replaces the library's
+serialisation functions with MessagePack, and its ``pickle`` module with a stub that raises.
+tests/meta/raft/test_library.py fails if a library file, or a private name that RaftCore overrides, changes.
 """
 
 from __future__ import annotations
@@ -47,28 +47,28 @@ LEADER: Final = 2
 JOURNAL_GROWTH_BYTES: Final = limits.MAX_RAFT_JOURNAL_BYTES
 
 LONG_AGO_S: Final = -1e9
-"""An instant of ``monotonic_s`` before all others: of something that never happened yet."""
+"""A ``monotonic_s`` value earlier than any real reading, used for events that have not happened yet."""
 
 ENTRY_COMMAND: Final = 0
 ENTRY_NO_OP: Final = 1
 ENTRY_MEMBERSHIP: Final = 2
-"""First byte of a log entry; a new leader begins with a no-op, and 3 (code versions) is never used."""
+"""The type byte of a log entry. A new leader starts with a no-op; type 3 (code versions) is never used."""
 
 _FAIL_NAMES: Final = {value: name for name, value in vars(FAIL_REASON).items() if isinstance(value, int)}
 
 
 def monotonic_s() -> float:
-    """The library's clock, so that all of Raft has the same time."""
+    """Return the library's monotonic time, so that all Raft code uses the same clock."""
     return float(_syncobj.monotonicTime())
 
 
 def fail_reason_name(reason: int) -> str:
-    """Name of one of the library's failure codes, such as ``MISSING_LEADER``."""
+    """Return the name of a library failure code, such as ``MISSING_LEADER``."""
     return str(_FAIL_NAMES.get(reason, f"UNKNOWN_{reason}"))
 
 
 def make_configuration(timings: RaftTimings, *, compact_entries: int, chunk_bytes: int) -> Any:
-    """Build the library's configuration: no thread, no fork, no password, no code versions of its own."""
+    """Build the library's configuration, with its own threads, forking and password support disabled."""
     timings.validate()
     return SyncObjConf(
         autoTick=False,
@@ -104,21 +104,21 @@ def _load(file: BinaryIO) -> Any:
 
 
 class _Forbidden:
-    """Takes the place of the standard pickle module in the library, so that an overlooked use fails."""
+    """A stub that replaces the pickle module inside the library, so that any overlooked use fails."""
 
     def __getattr__(self, name: str) -> NoReturn:
         raise RuntimeError(f"pysyncobj reached for pickle.{name}; DSDB never pickles")
 
 
 class _NoPoller:
-    """Saves a system call on every tick: the library's own sockets are never used."""
+    """A no-op poller that saves a system call per tick, since the library's own sockets are never used."""
 
     def poll(self, _timeout_s: float) -> None:
-        """Wait for nothing."""
+        """Return immediately, because there are no sockets to poll."""
 
 
 def _install() -> None:
-    """Replace functions of the library; a name that it binds by ``from … import`` is replaced in that module."""
+    """Patch the library's functions, including the names that its modules bind with ``from … import``."""
     for name, function in (("dumps", _dumps), ("loads", codec.decode), ("dump", _dump), ("load", _load)):
         setattr(_pickle, name, function)
     _pickle.pickle = _Forbidden()

@@ -1,4 +1,4 @@
-"""A Raft node: runs the core on a thread of its own, and offers coroutines for the event loops of other threads."""
+"""A Raft node that runs the core on a dedicated thread and offers coroutines to other event loops."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 
 CAUGHT_UP_ENTRIES: Final = 16
-"""A learner that is at most so many entries behind may become a voter: it cannot delay commits for long."""
+"""A learner at most this many entries behind may be promoted, because it cannot delay commits for long."""
 _POLL_S: Final = 0.02
 _CERTAIN: Final = frozenset(
     (
@@ -45,20 +45,19 @@ _CERTAIN: Final = frozenset(
         DISK_FULL,
     )
 )
-"""Failures after which a command certainly never commits."""
+"""The failures after which a command is guaranteed never to commit."""
 
 
 class RaftNode:
-    """A voter or learner of one cluster.
+    """A Raft voter or learner.
 
-    ``bootstrap`` names the voters at the very first start: this node alone founds a cluster, the voters of a cluster
-    without this node join it as a learner. Later starts use the stored voters. The state machine and the callbacks run
-    on the Raft thread; every coroutine may be awaited on any loop of any thread.
+    ``bootstrap`` lists the voters for the first startup only. If it lists just this node, the node creates a cluster;
+    if it omits this node, the node joins as a learner. The state machine and callbacks run on the Raft thread, and the
+    coroutines may be awaited on any event loop.
 
-    ``on_fatal`` is called once, when the node stopped by itself and the daemon should stop with the given error.
-    ``on_refused(peer, sentence)`` tells the operator about a peer of another cluster, secret or address;
-    the same sentence at most once a minute. ``creates`` recognises commands that create something, which a disk that
-    runs full refuses first.
+    ``on_fatal`` is called once if the node stops after an error that should also stop the daemon. ``on_refused``
+    reports a peer with the wrong cluster, secret or address, at most once a minute per message. ``creates`` identifies
+    commands that create objects, which are rejected first as the disk fills.
     """
 
     def __init__(
@@ -78,10 +77,11 @@ class RaftNode:
         abstains: bool = False,
         locate: Callable[[str], str] = lambda address: address,
     ) -> None:
-        """``abstains``: the directory is an older copy, see ``vote_again``.
+        """Configure the node without starting it.
 
-        ``locate``: where a voter is now that is known by an address; called on any thread. A node whose own address has
-        changed takes part under the former one until the cluster has changed its vote.
+        ``abstains`` withholds the vote until ``vote_again``, because the directory is an older copy. ``locate`` maps a
+        voter's address to its current address and may be called on any thread. A node that has moved participates under
+        its previous address until the Raft configuration is updated.
         """
         self.timings = timings or RaftTimings()
         self.timings.validate()
@@ -114,7 +114,7 @@ class RaftNode:
         self._dialing: DialLoop
         self._ticker: Ticker
 
-    # --- life
+    # --- lifecycle
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop:
@@ -122,7 +122,7 @@ class RaftNode:
         return self._thread.loop
 
     def protocol_factory(self) -> asyncio.Protocol:
-        """Create the protocol of an accepted stream, on ``loop``, from the byte after its preamble."""
+        """Create the protocol for an accepted connection whose preamble has been read; call this on ``loop``."""
         return self._connections.accept()
 
     async def start(self) -> None:
@@ -180,14 +180,14 @@ class RaftNode:
         return Credentials(self.self_address, self._cluster_id, self._security.secret, self._security.secrets[1:])
 
     def _first_members(self) -> tuple[str, ...]:
-        """Voters for a new journal; refuses a snapshot without a journal, because the votes are lost with that."""
+        """Return the voters for a new journal; a snapshot without a journal is an error, as the votes are lost."""
         snapshot = self._data_dir / "raft.snap"
         if snapshot.exists() and not (self._data_dir / "raft.journal").exists():
             raise CorruptData(f"{snapshot} is there but the Raft journal beside it is gone")
         return self._bootstrap
 
     def vote_again(self) -> None:
-        """Vote again: this node has every entry now that was committed when it started."""
+        """Resume voting, now that this node has every entry that was committed before it started."""
         self._core.abstains = False
 
     async def stop(self) -> None:
@@ -332,9 +332,9 @@ class RaftNode:
         return voters
 
     async def add_voter(self, address: str, timeout_s: float) -> None:
-        """Make ``address`` a voter as soon as it is connected and has caught up; only the leader can. Idempotent.
+        """Promote ``address`` to voter once it is connected and has caught up. Leader only; idempotent.
 
-        Raises NotCommitted; its reason is LEARNER_BEHIND when the learner was not there in time.
+        Raises NotCommitted, with the reason LEARNER_BEHIND if the learner does not catch up in time.
         """
         check_address(address)
         deadline_s = monotonic_s() + timeout_s
@@ -350,9 +350,9 @@ class RaftNode:
             await asyncio.sleep(_POLL_S)
 
     async def remove_voter(self, address: str, timeout_s: float) -> None:
-        """Remove the voter ``address``; only the leader can, and not itself (transfer first). Idempotent.
+        """Remove the voter ``address``. Leader only; idempotent.
 
-        Raises NotCommitted.
+        The leader must transfer leadership before it can be removed itself. Raises NotCommitted.
         """
         check_address(address)
         if address in self._core.voters:
@@ -369,9 +369,10 @@ class RaftNode:
             raise NotCommitted("NOT_LEADER", outcome_unknown=False)
 
     async def transfer_leadership(self, timeout_s: float) -> None:
-        """Transfer the leadership to the voter with the longest log and wait until another node leads.
+        """Transfer leadership to the voter with the longest log, and wait until another node is the leader.
 
-        Raises NotCommitted when this node does not lead, still leads after ``timeout_s``, or no other can be elected.
+        Raises NotCommitted if this node is not the leader, is still the leader after ``timeout_s``, or no other node
+        can be elected.
         """
         self._require_leader()
         deadline_s = monotonic_s() + timeout_s
@@ -383,25 +384,25 @@ class RaftNode:
             if not self._has_voters_for_another():
                 raise NotCommitted("NO_QUORUM", outcome_unknown=False)
             if self._core.is_leader and now_s >= next_try_s:
-                # Refused while the best follower is still behind by the newest entry.
+                # The transfer is rejected while the best follower is missing the newest entry.
                 self._thread.call_soon(lambda: self._core.transferLeadership(None, None))
                 next_try_s = now_s + self.timings.append_period_s
             await asyncio.sleep(_POLL_S)
 
     def _has_voters_for_another(self) -> bool:
-        """Whether a majority is connected, this node included: all nodes of a cluster may be told to stop at once."""
+        """Return True if a majority is connected, which may not hold while the whole cluster shuts down."""
         voters = self._core.voters
         connected = sum(TCPNode(voter) in self._transport.links for voter in voters if voter != self.self_address)
         return connected > 0 and 2 * (1 + connected) > len(voters)
 
     def learner_lag(self, address: str) -> int | None:
-        """Return how many entries a learner lacks; None unless this node leads and replicates to the learner."""
+        """Return how many entries a learner is behind, or None unless this node is the leader replicating to it."""
         return self._transport.learner_lag(address)
 
     # --- status
 
     def status(self) -> RaftStatus:
-        """Status of the node and its view of the cluster. Any thread may call it; it never waits."""
+        """Return the node's status and its view of the cluster. Thread-safe and non-blocking."""
         core = self._core
         if core is None:
             raise RuntimeError("the Raft node has not been started")
@@ -427,18 +428,18 @@ class RaftNode:
         )
 
     def leader(self) -> str:
-        """Where the leader is; empty when none is known. Any thread may call it."""
+        """Return the leader's current address, or "" if no leader is known. Thread-safe."""
         core = self._core
         if core is None:
             raise RuntimeError("the Raft node has not been started")
         return self._locate(self.self_address if core.is_leader else core.leader or "")
 
     def follows_leader(self) -> bool:
-        """Whether a leader is known that a majority follows. Any thread may call it."""
+        """Return True if a leader with a quorum is known. Thread-safe."""
         return bool(self.leader()) and self._running and self._core.has_quorum
 
     def contact_ages_s(self) -> dict[str, float]:
-        """Seconds since each other voter last sent something, by address. Any thread may call it."""
+        """Return the seconds since each other voter last sent data, keyed by address. Thread-safe."""
         now_s, voters = monotonic_s(), self._core.voters
         contacts = self._transport.last_contact_s.copy()
         return {address: max(0.0, now_s - at_s) for address, at_s in contacts.items() if address in voters}

@@ -1,7 +1,7 @@
-"""The pre-vote before an election (Ongaro's thesis, section 9.6) as a small state machine. Pure.
+"""The pre-vote phase of an election (Ongaro's thesis, section 9.6) as a small state machine. Pure.
 
-A node whose election timer has fired first asks whether a majority would vote for it, without raising any term. So a
-node that was cut off returns with its old term, and does not depose the leader.
+When its election timer fires, a node first checks whether a majority would vote for it, without incrementing the term.
+A partitioned node therefore rejoins with its old term and does not depose the leader.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ class Step(Enum):
 
 
 class PreVote:
-    """One node's pre-vote rounds; times are in seconds of one clock."""
+    """Tracks one node's pre-vote rounds. All times are seconds on the same clock."""
 
     def __init__(self, self_address: str, election_timeout_s: float) -> None:
         self._self = self_address
@@ -29,12 +29,12 @@ class PreVote:
         self._won_until_s = 0.0
         self.round = 0
         self.transferring = False
-        """The leader transfers its leadership to this node: voters then ignore that a leader is alive."""
+        """Whether leadership is being transferred to this node, in which case voters ignore the live leader."""
 
     def poll(self, now_s: float, pause_s: float) -> Step:
-        """The next step of a node whose election timer has fired.
+        """Return the next step for a node whose election timer has fired.
 
-        ASK begins a new round; the next one begins after ``pause_s`` at the earliest, which should be random.
+        ASK starts a new round. The next round starts no earlier than ``pause_s`` later, which should be randomized.
         """
         if self.transferring or now_s < self._won_until_s:
             self._won_until_s = 0.0
@@ -47,14 +47,14 @@ class PreVote:
         return Step.ASK
 
     def yields_to(self, address: str, now_s: float) -> bool:
-        """Whether this node lets ``address`` campaign first, where their logs are equal.
+        """Return True if this node lets ``address`` campaign first when their logs are equal.
 
-        Two nodes that ask at the same time would split the votes and lose a whole timeout; the smaller address yields.
+        Two simultaneous candidates would split the vote and waste a timeout, so the lower address yields.
         """
         return address > self._self or now_s - self._asked_s > self._timeout_s / 10
 
     def grant(self, address: str, round_: int, voters: int, now_s: float) -> None:
-        """Count the answer of a voter; the node may campaign when it has a majority of ``voters``."""
+        """Count a pre-vote; the node may campaign once it has a majority of ``voters``."""
         if round_ != self.round:
             return
         self._granted.add(address)
@@ -63,7 +63,7 @@ class PreVote:
             self._granted = set()
 
     def ask_again(self) -> None:
-        """Begin the next round without a pause."""
+        """Allow the next round to start without delay."""
         self._next_round_s = 0.0
 
     def reset(self) -> None:

@@ -1,4 +1,4 @@
-"""Results of commands, on their way from the Raft thread to callers on other event loops."""
+"""Delivers command results from the Raft thread to callers on other event loops."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class ReplyQueue:
         self._ready.setdefault(loop, []).append((future, value))
 
     def flush(self) -> None:
-        """Send everything."""
+        """Deliver all queued results to their event loops."""
         if not self._ready:
             return
         ready, self._ready = self._ready, {}

@@ -1,4 +1,4 @@
-"""A limit on how often the same problem of a peer is reported."""
+"""Rate limiting for repeated reports of the same peer problem."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ _MAX_REMEMBERED: Final = 256
 
 
 class ReportLimiter:
-    """Allows the same report once a minute; the number of different reports is bounded, too."""
+    """Allows each distinct report once a minute, and limits the number of distinct reports."""
 
     def __init__(self) -> None:
         self._told_s: dict[Hashable, float] = {}
 
     def allow(self, key: Hashable, now_s: float) -> bool:
-        """Whether ``key`` may be reported at ``now_s``."""
+        """Return True if ``key`` may be reported at ``now_s``, and record the report."""
         told_s = self._told_s.get(key)
         if told_s is not None and now_s - told_s < REPEAT_AFTER_S:
             return False

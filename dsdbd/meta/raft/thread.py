@@ -13,7 +13,7 @@ _RESOLVER_THREADS: Final = 2
 
 
 class LoopThread:
-    """An event loop in a thread of its own: other busy loops of the process delay it by the GIL only."""
+    """An event loop on a dedicated thread, which other busy loops can delay only through the GIL."""
 
     def __init__(self, name: str) -> None:
         self._name = name
@@ -24,12 +24,12 @@ class LoopThread:
 
     @property
     def running(self) -> bool:
-        """The thread was started and not stopped."""
+        """Whether the thread has been started and not yet stopped."""
         return self._thread is not None
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop:
-        """The thread's loop."""
+        """The thread's event loop. Raises RuntimeError if the thread has not been started."""
         if self._loop is None:
             raise RuntimeError("the Raft thread does not run")
         return self._loop
@@ -42,8 +42,8 @@ class LoopThread:
         await asyncio.wrap_future(ready)
 
     def _run(self, ready: Future[None]) -> None:
-        # Not uvloop, which sends at the end of an iteration what is written to a stream: a leader's appends would leave
-        # after the sync of its own log, and both should run at the same time.
+        # Do not use uvloop, which defers writes to the end of a loop iteration: the leader's appends would then be sent
+        # after its own log sync instead of in parallel with it.
         loop = asyncio.SelectorEventLoop()
         # For name resolution only; a resolver that hangs must not delay the end of the loop.
         resolver = ThreadPoolExecutor(_RESOLVER_THREADS, thread_name_prefix="raft-resolver")
@@ -59,7 +59,7 @@ class LoopThread:
             loop.close()
 
     def call_soon(self, function: Callable[[], object]) -> None:
-        """Run ``function`` on the thread, if that still runs; calls at the same time share one wake-up."""
+        """Run ``function`` on the thread if it is still running; concurrent calls share one wake-up."""
         self._calls.append(function)
         if self._woken or self._loop is None or self._loop.is_closed():
             return
@@ -77,7 +77,7 @@ class LoopThread:
             self._calls.popleft()()
 
     async def stop(self) -> None:
-        """End the loop and join the thread; idempotent."""
+        """Stop the loop and join the thread; idempotent."""
         thread, loop = self._thread, self._loop
         if thread is None or loop is None:
             return

@@ -1,4 +1,4 @@
-"""Calls the core's tick after events and when something is due, and measures how late the timer fires."""
+"""Drives the Raft core's tick from events and timers, and measures the timer's lag."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ LAG_WINDOW_S: Final = 10.0
 
 
 class Ticker:
-    """Runs on the Raft thread's loop; ``after_tick`` follows every tick, ``on_fatal`` the last one."""
+    """Schedules ticks on the Raft thread, calling ``after_tick`` after each and ``on_fatal`` on a fatal error."""
 
     def __init__(self, core: Any, after_tick: Callable[[], None], on_fatal: Callable[[], None]) -> None:
         self._core = core
@@ -39,7 +39,7 @@ class Ticker:
         return max(self._lag_s, self._previous_lag_s)
 
     def start(self) -> None:
-        """Begin ticking."""
+        """Start the periodic tick."""
         self._due_s = self._window_end_s = monotonic_s()
         self._periodic()
 
@@ -51,7 +51,7 @@ class Ticker:
                 timer.cancel()
 
     def kick(self) -> None:
-        """Tick as soon as the loop is free; several kicks until then cause one tick."""
+        """Schedule a tick as soon as the loop is free; repeated calls are coalesced."""
         if not self._kicked and not self._stopped:
             self._kicked = True
             asyncio.get_running_loop().call_soon(self._tick)
@@ -81,7 +81,7 @@ class Ticker:
         except RaftStopped:
             pass
         except Exception as error:
-            # A defect in one tick must not end the heartbeats; it is logged once, not twenty times a second.
+            # A bug in one tick must not stop the heartbeats. Log it once, not on every tick.
             if str(error) != self._last_error:
                 self._last_error = str(error)
                 log.exception("Raft tick failed")

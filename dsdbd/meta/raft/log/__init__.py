@@ -1,11 +1,11 @@
-"""The Raft log on disk.
+"""On-disk storage for the Raft log.
 
-``raft.journal`` has entries, term and vote, ``raft.snap`` a snapshot of the state machine, which replaces the entries
-before it. Before a vote or an acknowledgement is sent, and before the leader counts itself, the journal is synced; all
-records that wait share one sync. Each record has a CRC over its offset, and the size of the file that was known to be
-synced: that distinguishes a torn tail, which is cut off, from corruption, which is refused.
+``raft.journal`` holds the entries, term and vote. ``raft.snap`` holds a snapshot of the state machine, which replaces
+the entries before it. The journal is synced before a vote or acknowledgement is sent and before the leader counts
+itself; pending records share one sync. Each record has a CRC that covers its offset, and stores the file size known to
+be synced. This distinguishes a torn tail, which is truncated, from corruption, which is an error.
 
-A snapshot is written to a temporary file, synced and renamed, and its directory synced, before the journal is cut. A
-failed sync ends the node, because the content of the file is unknown afterwards. ``raft.spare`` is a ballast file: on a
-full disk it makes space for commands that drop something.
+A snapshot is written to a temporary file, synced and renamed, and its directory is synced, before the journal is
+compacted. A failed sync stops the node, because the file's contents are then unknown. ``raft.spare`` is a ballast file
+that is deleted on a full disk to make space for commands that drop data.
 """

@@ -1,4 +1,4 @@
-"""The lock that keeps a second process off a Raft directory."""
+"""The lock that prevents a second process from using a Raft directory."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dsdbd.system import durable_files
 
 
 class DirectoryLock:
-    """Lets one process use a directory; the kernel releases the lock of a killed process."""
+    """An exclusive lock on a directory, which the kernel releases if the process dies."""
 
     def __init__(self, path: Path) -> None:
         self._path = path

@@ -1,4 +1,4 @@
-"""Whether the disk has space for more of the Raft log. Used on the Raft thread."""
+"""Checks whether the disk has space for more Raft log entries. Used on the Raft thread."""
 
 from __future__ import annotations
 
@@ -13,23 +13,23 @@ from dsdbd.meta.raft.library import LONG_AGO_S, monotonic_s
 
 CHECK_PERIOD_S: Final = 1.0
 BALLAST_BYTES: Final = 4 << 20
-"""Room for thousands of commands that drop something."""
+"""The size of the ballast file, which is enough for thousands of drop commands."""
 
 
 class BallastFile:
-    """A file that only takes space, and is removed when something else has filled the disk to its last byte."""
+    """A file that reserves disk space, and is deleted when something else has completely filled the disk."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
 
     def create(self) -> None:
-        """Write the file unless it exists; a disk without space for it is no error."""
+        """Create the file unless it exists, ignoring errors such as a full disk."""
         if not self._path.exists():
             with contextlib.suppress(OSError), self._path.open("wb") as file:
                 os.posix_fallocate(file.fileno(), 0, BALLAST_BYTES)
 
     def remove(self) -> bool:
-        """Remove the file; whether there was one."""
+        """Remove the file and return True if it existed."""
         try:
             self._path.unlink()
         except OSError:
@@ -38,10 +38,10 @@ class BallastFile:
 
 
 class DiskSpace:
-    """Free space of the disk that holds the Raft log, read at most once a second; none where the disk does not say.
+    """Tracks the free space on the Raft log's disk, polled at most once a second; a failed poll counts as full.
 
-    ``creates`` recognises commands that create something: a disk that runs full refuses them first, so that there is
-    space for commands that drop something. ``ballast`` is removed when there is none for those either.
+    ``creates`` identifies commands that create objects. They are rejected first as the disk fills, which leaves space
+    for drop commands. ``ballast`` is deleted when there is no space even for drop commands.
     """
 
     def __init__(
@@ -54,7 +54,7 @@ class DiskSpace:
         self._free_bytes, self._checked_s = 0, LONG_AGO_S
 
     def has(self, needed_bytes: int = limits.MIN_RAFT_FREE_BYTES) -> bool:
-        """Whether so many bytes are free; by default as many as any entry needs."""
+        """Return True if ``needed_bytes`` are free; the default is the minimum required for any entry."""
         if monotonic_s() - self._checked_s >= CHECK_PERIOD_S:
             self.ran_out()
             with contextlib.suppress(OSError):
@@ -71,9 +71,9 @@ class DiskSpace:
             self._free_bytes = self._read_free_bytes()
 
     def admits(self, command: bytes) -> bool:
-        """Whether the leader accepts this command; the empty one is a barrier."""
+        """Return True if there is enough space for the leader to accept ``command`` (empty for a barrier)."""
         return self.has(limits.MIN_METADATA_FREE_BYTES) or (self.has() and not (command and self._creates(command)))
 
     def ran_out(self) -> None:
-        """Note that a write found no space."""
+        """Record that a write failed for lack of space."""
         self._free_bytes, self._checked_s = 0, monotonic_s()

@@ -1,8 +1,8 @@
-"""The durable Raft log: an append-only file, which is synced before every vote and acknowledgement.
+"""The durable Raft log: an append-only file that is synced before every vote and acknowledgement.
 
-Its methods with camel-case names are those that the library calls on a journal. Appending only writes; ``sync`` makes
-all appended records durable at once. After a failed sync the content of the file is unknown, so every later call fails,
-too, and the node stops.
+The camel-case methods implement pysyncobj's journal interface. Appending only writes, and ``sync`` makes all appended
+records durable together. After a failed sync the file's contents are unknown, so every later sync also fails and the
+node stops.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ _BEFORE_THE_FIRST: Final = LogEntry(b"", 0, 0)
 
 
 class Journal:
-    """Log, term and vote of one node, in the file ``path``.
+    """The Raft log, term and vote of one node, stored in the file ``path``.
 
-    A new file begins with the voters ``first_members``; an existing one has its own. Raises CorruptData when the file
-    is damaged, OSError when it cannot be read or written.
+    ``first_members`` sets the initial voters of a new file and is ignored for an existing file. Raises CorruptData if
+    the file is corrupt, and OSError if it cannot be read or written.
     """
 
     def __init__(
@@ -51,7 +51,7 @@ class Journal:
         self._commit_index = self._commit_written = state.commit_index
         self._descriptor = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CLOEXEC)
         self.size_bytes = os.fstat(self._descriptor).st_size
-        # The bytes that were read may be in the page cache only: the process that wrote them was killed.
+        # If the previous process was killed, the bytes just read may exist only in the page cache.
         self._unsynced = existed
         self.synced_bytes = 0 if existed else self.size_bytes
 
@@ -62,7 +62,7 @@ class Journal:
         except CorruptData as error:
             raise CorruptData(f"the Raft journal {self.path} is damaged: {error.message}") from None
         if state.valid_bytes < len(data):
-            # A crash came before the sync of these bytes, so none of them was acknowledged.
+            # The process crashed before these bytes were synced, so they were never acknowledged.
             descriptor = os.open(self.path, os.O_WRONLY | os.O_CLOEXEC)
             try:
                 os.ftruncate(descriptor, state.valid_bytes)
@@ -85,7 +85,7 @@ class Journal:
         self._unsynced = True
 
     def sync(self) -> None:
-        """Make all appended records durable; raises OSError, and from then on always the same one."""
+        """Make all appended records durable. After an OSError, every later call raises the same error."""
         if self._failure is not None:
             raise self._failure
         if not self._unsynced:
@@ -109,11 +109,11 @@ class Journal:
 
     @property
     def last(self) -> LogEntry:
-        """The newest entry; where the log is empty, as after a failed snapshot, a dummy with index 0."""
+        """The newest entry, or a dummy with index 0 if the log is empty, as after a failed snapshot."""
         return self._entries[-1] if self._entries else _BEFORE_THE_FIRST
 
     def at(self, index: int) -> LogEntry | None:
-        """The entry at log ``index``, or None when the log does not have it."""
+        """Return the entry at ``index``, or None if it is not in the log."""
         position = index - self._entries[0].log_index if self._entries else -1
         return self._entries[position] if 0 <= position < len(self._entries) else None
 
@@ -131,8 +131,7 @@ class Journal:
         try:
             if self._failure is None:
                 self.sync()
-                # The commit index tells the next start which entries are committed. It is optional, so a full disk is
-                # no error here.
+                # The stored commit index speeds up the next startup. It is optional, so a full disk is ignored.
                 with contextlib.suppress(OSError):
                     self.onOneSecondTimer()
         finally:
@@ -140,7 +139,7 @@ class Journal:
             self._descriptor = -1
 
     def abandon(self) -> None:
-        """Close the file without a sync: the start has failed, and no new record was acknowledged."""
+        """Close the file without syncing after a failed startup, when no new record has been acknowledged."""
         if self._descriptor >= 0:
             os.close(self._descriptor)
             self._descriptor = -1
@@ -164,7 +163,7 @@ class Journal:
         self._entries.append(entry)
 
     def clear(self) -> None:
-        """Empty the log; a snapshot takes its place."""
+        """Remove all entries, because a snapshot replaces them."""
         self._append(RecordType.CLEAR, b"")
         self._entries = []
 
@@ -174,10 +173,10 @@ class Journal:
         del self._entries[position:]
 
     def deleteEntriesTo(self, position: int) -> None:  # noqa: N802  the library's name
-        """Remove the first ``position`` entries, which a durable snapshot includes.
+        """Remove the first ``position`` entries, which a durable snapshot covers.
 
-        The library may name more than there are; the last two entries always stay, because it reads them. A crash
-        before the rename leaves the long file, which the next start aligns with the snapshot.
+        The call does nothing unless at least two entries remain, because the library reads the last two. A crash before
+        the rename leaves the uncompacted file, which the next startup aligns with the snapshot.
         """
         if not 0 < position <= len(self._entries) - 2:
             return
@@ -201,7 +200,7 @@ class Journal:
         self.compactions += 1
 
     def setCurrentTerm(self, term: int, vote: str | None) -> None:  # noqa: N802  the library's name
-        """Store term and vote; durable on return."""
+        """Store the term and vote durably."""
         if (term, vote) == (self._term, self._vote):
             return
         self._append(RecordType.VOTE, records.vote_payload(term, vote))

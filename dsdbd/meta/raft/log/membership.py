@@ -1,4 +1,4 @@
-"""The voters of a cluster: membership entries of the log, and the configuration that follows from them. Pure."""
+"""Derives the set of voters from the membership entries in the Raft log. Pure."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ MAX_ADDRESS_BYTES: Final = 300
 
 
 class Change(NamedTuple):
-    """Adds or removes a voter; it takes effect when it is appended, committed or not."""
+    """The addition or removal of a voter, which takes effect when appended, even before it is committed."""
 
     operation: Literal["add", "rem"]
     address: str
@@ -28,7 +28,7 @@ def encode_change(change: Change) -> bytes:
 
 
 def parse_change(command: bytes) -> Change | None:
-    """The membership change in a log command, None for other commands; raises ValueError when it is malformed."""
+    """Return the membership change in a log command, or None if it has none. Raises ValueError if malformed."""
     if command[0] != MEMBERSHIP_BYTE:
         return None
     value = codec.decode(command[1:])
@@ -71,7 +71,7 @@ def members_before(members: Iterable[str], newest_first: Iterable[LogEntry]) -> 
 
 
 class Recovery(msgspec.Struct, frozen=True):
-    """Configuration of a node at its start."""
+    """The Raft configuration that a node recovers from disk at startup."""
 
     members: frozenset[str]
     drop_entries: int
@@ -86,10 +86,10 @@ def recover(
     snapshot: tuple[LogEntry, LogEntry, tuple[str, ...]] | None,
     entries: list[LogEntry],
 ) -> Recovery:
-    """The configuration by the snapshot (its entry, the entry before, its voters) and the journal.
+    """Recover the Raft configuration from the snapshot (last entry, previous entry, voters) and the journal.
 
-    That is the configuration of the snapshot with every membership entry of the journal, committed or not, as in Raft.
-    Raises CorruptData when entries between snapshot and journal are missing.
+    As Raft requires, all membership entries in the journal apply, even if uncommitted. Raises CorruptData if entries
+    are missing between the snapshot and the journal.
     """
     members, applied, drop = set(base), 0, 0
     if snapshot is not None:

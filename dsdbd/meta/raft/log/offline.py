@@ -1,8 +1,8 @@
-"""Reads the log of a stopped Raft node, and changes who votes by it without a majority.
+"""Reads the Raft log of a stopped node, and changes its voters without a quorum.
 
-Voters are identified by their addresses. The only voter of a cluster can change its own: it writes the two entries that
-a leader would have written, in a new term. They are ordinary entries, which every version reads. Where a majority is
-lost for ever, a snapshot with one voter takes the place of the log.
+Voters are identified by address. A sole voter can change its address by appending, in a new term, the two ordinary
+entries that a leader would have written. If the quorum is permanently lost, the log is replaced with a snapshot that
+has a single voter.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _SNAPSHOT: Final = "raft.snap"
 
 
 class StoredLog(NamedTuple):
-    """The voters, the state of the snapshot, the commands after it with their indexes, and the last index of all."""
+    """The contents of a stopped node's Raft log: voters, snapshot state, later commands and last index."""
 
     voters: frozenset[str]
     snapshot: bytes | None
@@ -47,9 +47,9 @@ def locked(data_dir: Path) -> Iterator[None]:
 
 
 def read_stored(data_dir: Path) -> StoredLog | None:
-    """The log of a stopped node; None where it never ran. Raises CorruptData, OSError.
+    """Return a stopped node's Raft log, or None if it has never run. Raises CorruptData and OSError.
 
-    The commands include entries that may not be committed.
+    The commands may include uncommitted entries.
     """
     found = _read(data_dir)
     if found is None:
@@ -68,7 +68,7 @@ def read_stored(data_dir: Path) -> StoredLog | None:
 def rename_voter(data_dir: Path, address: str) -> None:
     """Change the address of a stopped node that is the only voter; idempotent.
 
-    Atomic and durable on return. Raises CorruptData, OSError, and ValueError where there are other voters.
+    The change is atomic and durable. Raises CorruptData, OSError, and ValueError if there are other voters.
     """
     found = _read(data_dir)
     if found is None:
@@ -86,18 +86,18 @@ def rename_voter(data_dir: Path, address: str) -> None:
             command = bytes([ENTRY_MEMBERSHIP]) + encode_change(change)
             journal.entries.append(LogEntry(command, journal.entries[-1].log_index + 1, journal.term))
     else:
-        # The node has founded its cluster, but never led it.
+        # The node bootstrapped its cluster but never became the leader.
         journal.members = (address,)
-    # A new salt, with which records of the old file are not valid.
+    # A new salt invalidates any records left over from the old file.
     journal.salt = int.from_bytes(os.urandom(4))
     durable_files.write_atomic(data_dir / _JOURNAL, records.encode_journal(journal))
 
 
 def vote_alone(data_dir: Path, address: str, index: int, state: bytes) -> None:
-    """Replace the log of a stopped node by the snapshot ``state`` at ``index``, after which it is the only voter.
+    """Replace a stopped node's log with the snapshot ``state`` at ``index``, making it the only voter.
 
-    Durable on return, idempotent. A crash leaves the old log, or the snapshot with the old journal, which does not
-    continue it and is emptied by the next start. Raises CorruptData, OSError.
+    The change is durable and idempotent. A crash leaves either the old log, or the new snapshot with the old journal,
+    which the next startup clears. Raises CorruptData and OSError.
     """
     found = _read(data_dir)
     last_term = 0 if found is None else max([found[0].term, *(entry.term for entry in found[0].entries[-1:])])
@@ -119,7 +119,7 @@ def vote_alone(data_dir: Path, address: str, index: int, state: bytes) -> None:
 
 
 def keep_aside(data_dir: Path, place: Path) -> None:
-    """Keep log and snapshot of a stopped node in ``place``, too: what replaces them leaves these files as they are."""
+    """Hard-link a stopped node's journal and snapshot into ``place``, so that they survive being replaced."""
     durable_files.make_dirs(place)
     for name in (_JOURNAL, _SNAPSHOT):
         if (data_dir / name).exists() and not (place / name).exists():

@@ -36,22 +36,22 @@ _U64: Final = struct.Struct("<Q")
 
 FILE_HEADER_BYTES: Final = _FILE_HEADER.size
 MAX_PAYLOAD_BYTES: Final = limits.MAX_COMMAND_BYTES + (64 << 10)
-"""A record with a longer payload is not valid: commands are bounded, and member lists and votes are far smaller."""
+"""The maximum payload size of a valid record. Commands are bounded, and other records are far smaller."""
 
 
 class RecordType(IntEnum):
     """Type of a record, which defines its payload."""
 
     ENTRY = 1
-    """u64 index, u64 term, command: appended to the log."""
+    """Appends an entry to the log. The payload is a u64 index, a u64 term and the command."""
     TRUNCATE = 2
-    """u64 count: all but so many of the first entries are removed from the log."""
+    """Truncates the log. The payload is the u64 number of entries to keep."""
     VOTE = 3
-    """MessagePack (term, candidate or None)."""
+    """Stores the term and vote. The payload is MessagePack (term, candidate or None)."""
     COMMIT = 4
-    """u64 commit index: optional, written without a sync of its own."""
+    """Stores the u64 commit index. The record is optional and does not trigger a sync."""
     CLEAR = 5
-    """The log is emptied, because a snapshot takes its place."""
+    """Clears the log, because a snapshot replaces it."""
     MEMBERS = 6
     """MessagePack list of the voters before the first log entry."""
 
@@ -68,7 +68,7 @@ class LogEntry(NamedTuple):
 
 
 class Record(NamedTuple):
-    """A record and the offset of its end."""
+    """A parsed journal record; ``end`` is the file offset just after it."""
 
     kind: RecordType
     payload: bytes
@@ -82,13 +82,13 @@ def file_header(salt: int) -> bytes:
 
 
 def encode_record(kind: RecordType, payload: bytes, *, offset: int, synced: int, salt: int) -> bytes:
-    """The bytes of a record for byte ``offset`` of the file, of which ``synced`` bytes are durable."""
+    """Encode a record for position ``offset`` in a file whose first ``synced`` bytes are durable."""
     crc = zlib.crc32(payload, zlib.crc32(_CHECKED.pack(offset, synced, kind), salt))
     return _HEADER.pack(len(payload), crc, synced, kind) + payload
 
 
 def parse_record(data: bytes, offset: int, salt: int) -> Record | None:
-    """The record at ``offset``, or None when it is incomplete or its checksum is wrong."""
+    """Return the record at ``offset``, or None if it is incomplete or its checksum is wrong."""
     if offset + _HEADER.size > len(data):
         return None
     size, crc, synced, kind = _HEADER.unpack_from(data, offset)
@@ -102,7 +102,7 @@ def parse_record(data: bytes, offset: int, salt: int) -> Record | None:
 
 
 class JournalContent(msgspec.Struct):
-    """The result of all records of a journal."""
+    """The state obtained by replaying all records of a journal."""
 
     salt: int = 0
     entries: list[LogEntry] = msgspec.field(default_factory=list)
@@ -111,7 +111,7 @@ class JournalContent(msgspec.Struct):
     commit_index: int = 1
     members: tuple[str, ...] = ()
     valid_bytes: int = 0
-    """Size of the valid part of the file; the rest is a torn tail, to be cut off."""
+    """The size of the valid part of the file; anything after it is a torn tail that must be truncated."""
 
     def apply(self, record: Record) -> None:
         """Apply one record; raises CorruptData for an entry that does not follow the last one."""
@@ -155,7 +155,7 @@ def replay(data: bytes) -> JournalContent:
 
 
 def _witness_of_corruption(data: bytes, damaged: int, salt: int) -> int | None:
-    """Offset of a valid record written after the damaged offset was synced, or None if the damage is a torn tail."""
+    """Return the offset of a record proving that the bad bytes were synced, or None for a torn tail."""
     offset = damaged + 1
     while offset + _HEADER.size <= len(data):
         record = parse_record(data, offset, salt) if data[offset + 16] in _TYPES else None
@@ -169,27 +169,27 @@ def _witness_of_corruption(data: bytes, damaged: int, salt: int) -> int | None:
 
 
 def entry_payload(entry: LogEntry) -> bytes:
-    """Payload of an ENTRY record."""
+    """Return the payload of an ENTRY record."""
     return _ENTRY.pack(entry.log_index, entry.term) + entry.command
 
 
 def count_payload(value: int) -> bytes:
-    """Payload of a TRUNCATE or COMMIT record."""
+    """Return the payload of a TRUNCATE or COMMIT record."""
     return _U64.pack(value)
 
 
 def vote_payload(term: int, vote: str | None) -> bytes:
-    """Payload of a VOTE record."""
+    """Return the payload of a VOTE record."""
     return codec.encode((term, vote))
 
 
 def members_payload(members: Sequence[str]) -> bytes:
-    """Payload of a MEMBERS record."""
+    """Return the payload of a MEMBERS record."""
     return codec.encode(list(members))
 
 
 def encode_journal(state: JournalContent) -> list[bytes]:
-    """The chunks of a journal file with this content; its records count as not yet synced."""
+    """Encode a whole journal file as a list of chunks, with every record marked as not yet synced."""
     chunks = [file_header(state.salt)]
     offset = FILE_HEADER_BYTES
     records = [

@@ -29,7 +29,7 @@ log = structlog.get_logger("raft")
 MAGIC: Final = b"DSDBSNAP"
 _PREFIX: Final = struct.Struct("<8sII")
 RETRY_AFTER_FAILURE_S: Final = 30.0
-"""Pause after a failed snapshot, so that a node with a full disk does not try all the time."""
+"""The delay after a failed snapshot, so that a node with a full disk does not retry constantly."""
 
 
 class SnapshotHeader(NamedTuple):
@@ -60,7 +60,7 @@ def decode_snapshot(data: bytes) -> tuple[SnapshotHeader, bytes]:
         header = SnapshotHeader(LogEntry(*entry), LogEntry(*previous), tuple(voters))
         if size_bytes > limits.MAX_RAFT_SNAPSHOT_BYTES:
             raise CorruptData(f"it would unpack to {size_bytes} bytes")
-        # One byte more than the header says, to notice a state that is longer.
+        # Allow one extra byte, to detect a state that is longer than the header declares.
         state = zlib.decompressobj().decompress(body[head_bytes:], size_bytes + 1)
     except (ValueError, TypeError, zlib.error) as error:
         raise CorruptData(f"it is not a snapshot: {error}") from None
@@ -79,10 +79,10 @@ class Snapshotted(Protocol):
 
 
 class SnapshotStore:
-    """Replaces the library's serializer, under the same method names, without its forks and pickles.
+    """A replacement for pysyncobj's serializer, with the same interface but no forking or pickling.
 
-    The state is dumped on the Raft thread, which makes it consistent; a worker thread compresses, writes and syncs it.
-    A received snapshot is checked before it replaces another. With ``in_background=False`` the worker is awaited.
+    The state is dumped on the Raft thread for consistency, and a worker thread then compresses, writes and syncs it. A
+    received snapshot is validated before it replaces the stored one. ``in_background=False`` waits for the worker.
     """
 
     def __init__(self, path: Path, owner: Snapshotted, *, chunk_bytes: int, in_background: bool = True) -> None:
@@ -112,14 +112,14 @@ class SnapshotStore:
         return header, state
 
     def wait(self) -> None:
-        """Wait for the worker, if one runs."""
+        """Wait until any snapshot that is being written has finished."""
         if self._worker is not None:
             self._worker.join()
 
     # --- for the library
 
     def checkSerializing(self) -> tuple[int, int | None]:  # noqa: N802  the library's name
-        """The state of the worker; success and failure are reported once."""
+        """Return the status of the snapshot writer; success or failure is reported only once."""
         if self._worker is None:
             return SERIALIZER_STATE.NOT_SERIALIZING, None
         if self._worker.is_alive():
@@ -171,10 +171,10 @@ class SnapshotStore:
         return None, header.entry, header.previous, {TCPNode(voter) for voter in header.voters}
 
     def getTransmissionData(self, node: Node) -> tuple[bytes, bool, bool] | None:  # noqa: N802  the library's name
-        """Return the next chunk for ``node`` as (bytes, first, last); the last one is empty.
+        """Return the next snapshot chunk for ``node`` as (bytes, first, last); the last chunk is empty.
 
-        None only when no snapshot exists. While a newer one is being written the older one still fits the log, and for
-        None the library would flood the follower with empty messages.
+        Returns None only if no snapshot exists. While a newer snapshot is being written, the older one is sent, because
+        it still matches the log and None would make the library flood the follower with empty messages.
         """
         sending = self._sending.get(node)
         if sending is None:
@@ -191,9 +191,9 @@ class SnapshotStore:
         return chunk, position == 0, not chunk
 
     def setTransmissionData(self, serialized: tuple[bytes, bool, bool] | None) -> bool:  # noqa: N802  the library's name
-        """Receive a chunk from the leader; True when the snapshot is complete, checked and, if wanted, stored.
+        """Receive a chunk from the leader; return True once the snapshot is complete, valid and stored if needed.
 
-        Raises CorruptData for bytes that are no snapshot: the connection is closed and opened again then.
+        Raises CorruptData for an invalid snapshot, which causes a reconnect.
         """
         if serialized is None:
             return False
@@ -219,5 +219,5 @@ class SnapshotStore:
         return True
 
     def cancelTransmisstion(self, node: Node) -> None:  # noqa: N802  the library's name
-        """End the transfer of a snapshot to ``node``."""
+        """Cancel the snapshot transfer to ``node``."""
         self._sending.pop(node, None)

@@ -1,8 +1,8 @@
 """Connections between Raft nodes.
 
-The listener of the daemon recognises a Raft connection by its first bytes (``dsdbd.system.tls.dialing``). In the
-handshake both sides prove that they have the cluster secret, for this cluster id, both addresses and fresh nonces;
-every later frame has a tag over its number and content. A node that is no voter in the configuration of this node may
-still send messages, because it may have the newer configuration; only a leader can answer "not a member". ``messages``
-checks the shape of every message before the library gets it.
+The daemon's listener recognises a Raft connection by its first bytes (``dsdbd.system.tls.dialing``). In the handshake,
+both sides prove that they hold the cluster secret, bound to the cluster ID, both addresses and fresh nonces. Every
+later frame carries a MAC over its sequence number and contents. A node outside the local configuration may still send
+messages, because its configuration may be newer; only a leader can respond "not a member". ``messages`` validates every
+message before the library sees it.
 """

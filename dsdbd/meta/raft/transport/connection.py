@@ -37,7 +37,7 @@ Refused = Callable[[str, str], None]
 
 
 class Connections:
-    """All connections of a node; limits those in their handshake, and reports refused peers."""
+    """Tracks a node's Raft connections, limits concurrent handshakes, and reports rejected peers."""
 
     def __init__(self, identity: Callable[[], Credentials], transport: PeerTransport, on_refused: Refused) -> None:
         self.identity = identity
@@ -47,11 +47,11 @@ class Connections:
         self.open: set[Connection] = set()
 
     def accept(self) -> asyncio.Protocol:
-        """Protocol for an accepted stream, after its preamble."""
+        """Return the protocol for an accepted connection whose preamble has been read."""
         return Connection(self, None)
 
     def dial(self, target: str) -> Connection:
-        """Protocol for a stream that this node opens to ``target``."""
+        """Return the protocol for an outgoing connection to ``target``."""
         return Connection(self, target)
 
     def keep_alive(self, now_s: float, idle_s: float, dead_after_s: float) -> None:
@@ -69,7 +69,7 @@ class Connections:
 
 
 class Connection(asyncio.Protocol):
-    """A connection: first in its handshake, then a link (see peers.Link)."""
+    """A Raft connection, which performs the handshake and then acts as a ``peers.Link``."""
 
     def __init__(self, owner: Connections, target: str | None) -> None:
         nonce = os.urandom(NONCE_BYTES)
@@ -90,7 +90,7 @@ class Connection(asyncio.Protocol):
     # --- asyncio
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Start the handshake; a connection over the limit is closed at once."""
+        """Start the handshake, or close the connection if too many handshakes are in progress."""
         self._stream = cast("asyncio.Transport", transport)
         if len(self._owner.in_handshake) >= limits.MAX_RAFT_HANDSHAKES:
             self._stream.abort()
@@ -176,7 +176,7 @@ class Connection(asyncio.Protocol):
             self.last_sent_s = monotonic_s()
 
     def send_message(self, message: Message | None) -> bool:
-        """Send an authenticated message; the connection to a peer that does not read is closed, to bound its buffer."""
+        """Send an authenticated message; close the connection if the peer is not reading and the buffer is full."""
         if self._stream is None or self._stream.is_closing() or self._seal_out is None:
             return False
         if self._stream.get_write_buffer_size() > limits.MAX_RAFT_BUFFER_BYTES:
@@ -187,7 +187,7 @@ class Connection(asyncio.Protocol):
         return True
 
     def close(self) -> None:
-        """Close the connection; data that the kernel has not accepted yet are lost."""
+        """Close the connection, discarding any data that the kernel has not accepted yet."""
         if self._stream is None:
             return
         # Over TLS the first close waits for a peer that may be gone.

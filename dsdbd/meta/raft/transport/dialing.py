@@ -20,16 +20,16 @@ if TYPE_CHECKING:
 log = structlog.get_logger("raft")
 
 RETRY_S: Final = 0.5
-"""Pause between two attempts to reach the same peer; a node that returns is connected after this at the latest."""
+"""The delay between attempts to connect to a peer, which bounds the time to reconnect after it returns."""
 DIAL_TIMEOUT_S: Final = 1.5
-"""A kernel repeats the first packet after one second and then after two more; a new attempt comes before that."""
+"""The kernel retransmits a SYN after one and three seconds; this timeout retries before the second of these."""
 KEEP_ALIVE_S: Final = 1.0
 
 
 class DialLoop:
-    """Opens the links that the transport needs; runs on the Raft thread's loop.
+    """Opens the links that the transport needs, on the Raft thread's loop.
 
-    ``locate``: where a voter is now whose address has changed.
+    ``locate`` maps a voter's address to its current address.
     """
 
     def __init__(
@@ -48,7 +48,7 @@ class DialLoop:
         self._reported: dict[str, str] = {}
 
     def start(self) -> None:
-        """Start dialing; a later call dials new peers at once."""
+        """Start dialing, or dial new peers immediately if already started."""
         if self._timer is not None:
             self._timer.cancel()
         self._turn()
@@ -77,7 +77,7 @@ class DialLoop:
                 self._reported[address] = reason
                 log.info("meta node unreachable", address=address, reason=reason)
         finally:
-            # Its handshake takes a moment; without this pause the peer would be dialed again.
+            # Wait for the handshake to finish; without this delay the peer would be dialed again.
             asyncio.get_running_loop().call_later(RETRY_S, self._attempts.pop, address, None)
 
     async def stop(self) -> None:

@@ -22,7 +22,7 @@ TAG_BYTES: Final = 16
 
 
 def frame(body: bytes) -> bytes:
-    """Return ``body`` with its length in front."""
+    """Return ``body`` prefixed with its length."""
     return _SIZE.pack(len(body)) + body
 
 
@@ -50,7 +50,7 @@ class FrameReader:
 
 
 class FrameAuthenticator:
-    """Adds tags to the frames of one direction of a session, or checks them."""
+    """Adds or verifies the authentication tags of the frames in one direction of a session."""
 
     def __init__(self, key: bytes) -> None:
         self._key = key

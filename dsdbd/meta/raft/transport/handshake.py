@@ -36,7 +36,7 @@ _Nonce = Annotated[bytes, msgspec.Meta(min_length=NONCE_BYTES, max_length=NONCE_
 
 
 class Hello(msgspec.Struct, tag="hello", frozen=True):
-    """First frame of the dialer."""
+    """The first handshake frame, sent by the dialer."""
 
     version: int
     cluster: _Text
@@ -47,20 +47,20 @@ class Hello(msgspec.Struct, tag="hello", frozen=True):
 
 
 class Challenge(msgspec.Struct, tag="challenge", frozen=True):
-    """The acceptor's nonce and proof."""
+    """The acceptor's nonce and its proof that it has the cluster secret."""
 
     nonce: _Nonce
     proof: _Nonce
 
 
 class Proof(msgspec.Struct, tag="proof", frozen=True):
-    """The dialer's proof."""
+    """The final handshake frame, in which the dialer proves that it has the cluster secret."""
 
     proof: _Nonce
 
 
 class Refusal(msgspec.Struct, tag="refusal", frozen=True):
-    """The reason for which a side ends the handshake. It is not authenticated, so it is shown to operators only."""
+    """The reason why one side aborts the handshake. It is unauthenticated, so it is used only for diagnostics."""
 
     kind: RefusalKind
     cluster: _Text
@@ -75,7 +75,7 @@ _encode: Final = msgspec.msgpack.Encoder().encode
 
 @dataclass(frozen=True)
 class Credentials:
-    """Address, cluster and secret with which this node authenticates; ``others``: further secrets that it accepts."""
+    """The address, cluster ID and secret with which this node authenticates, plus other accepted secrets."""
 
     address: str
     cluster_id: str
@@ -84,11 +84,11 @@ class Credentials:
 
     @property
     def key(self) -> bytes:
-        """The stretched secret; the first use takes as long as ``derive_key``, and a node without peers has none."""
+        """The key derived from the secret. It is computed on first use, so a node without peers never derives it."""
         return derive_key(self.secret, self.cluster_id)
 
     def proved_key(self, label: bytes, transcript: bytes, proof: bytes) -> bytes | None:
-        """The key that a proof was made with; None where its maker has none of the secrets."""
+        """Return the key that produced ``proof``, or None if it matches no accepted secret."""
         for secret in (self.secret, *self.others):
             key = derive_key(secret, self.cluster_id)
             if hmac.compare_digest(proof, _mac(key, label, transcript)):
@@ -97,7 +97,7 @@ class Credentials:
 
 
 class Session(msgspec.Struct, frozen=True):
-    """An authenticated peer and the keys of both directions."""
+    """An authenticated peer and the session keys for both directions."""
 
     peer: str
     peer_role: PeerRole
@@ -106,9 +106,10 @@ class Session(msgspec.Struct, frozen=True):
 
 
 class HandshakeRefused(Exception):
-    """The handshake failed; ``peer`` is the address that the other side claims, ``sentence`` is for the operator.
+    """The handshake failed; ``peer`` is the address that the other side claims.
 
-    ``reply``, if any, is sent to the peer before the connection is closed.
+    ``sentence`` is the message for the operator. ``reply``, if set, is sent to the peer before the connection is
+    closed.
     """
 
     def __init__(self, peer: str, sentence: str, reply: bytes | None = None) -> None:
@@ -120,7 +121,7 @@ class HandshakeRefused(Exception):
 
 @functools.cache
 def derive_key(secret: bytes, cluster_id: str) -> bytes:
-    """Stretch the cluster secret, which takes tens of milliseconds, once per process."""
+    """Derive a key from the cluster secret with scrypt. This takes tens of milliseconds, so it is cached."""
     return hashlib.scrypt(secret, salt=b"dsdb-raft-1/" + cluster_id.encode(), n=1 << 13, r=8, p=1, dklen=32)
 
 
@@ -136,7 +137,7 @@ def _decode(body: bytes) -> Hello | Challenge | Proof | Refusal:
 
 
 def _explain(kind: RefusalKind, ours: Credentials, peer: str, their_cluster: str, stands_at: str | None = None) -> str:
-    """The sentence for the operator; it names both nodes, and nothing about the secret itself."""
+    """Return the operator's message for a rejected handshake; it names both nodes but never the secret."""
     match kind:
         case "cluster" if their_cluster.split(",")[0] == ours.cluster_id.split(",")[0]:
             return (
@@ -170,20 +171,20 @@ def _explain(kind: RefusalKind, ours: Credentials, peer: str, their_cluster: str
 
 
 class Dialer:
-    """The side that opened the connection."""
+    """The handshake state of the side that opened the connection."""
 
     def __init__(self, ours: Credentials, target: str, role: PeerRole, nonce: bytes) -> None:
         self._ours, self._target = ours, target
         self.hello = _encode(Hello(VERSION, ours.cluster_id, ours.address, target, role, nonce))
 
     def stretch_secret(self) -> None:
-        """Prepare the key while the acceptor, which has the hello, prepares its own."""
+        """Derive the key now, in parallel with the acceptor deriving its own."""
         derive_key(self._ours.secret, self._ours.cluster_id)
 
     def receive(self, body: bytes) -> tuple[bytes, Session]:
-        """Take the acceptor's frame; return the reply and the session.
+        """Process the acceptor's frame, and return the reply and the session.
 
-        Raises HandshakeRefused, or ValueError for anything that is not a handshake.
+        Raises HandshakeRefused, or ValueError for a frame that is not part of a handshake.
         """
         answer = _decode(body)
         ours, target = self._ours, self._target
@@ -201,7 +202,7 @@ class Dialer:
 
 
 class Acceptor:
-    """The side that was dialed."""
+    """The handshake state of the side that accepted the connection."""
 
     def __init__(self, ours: Credentials, nonce: bytes) -> None:
         self._ours, self._nonce = ours, nonce
@@ -209,9 +210,9 @@ class Acceptor:
         self._transcript = b""
 
     def receive(self, body: bytes) -> tuple[bytes | None, Session | None]:
-        """Take the dialer's next frame; return a reply, if any, and the session once it is complete.
+        """Process the dialer's next frame; return the reply, if any, and the session once it is established.
 
-        Raises HandshakeRefused, or ValueError for anything that is not a handshake.
+        Raises HandshakeRefused, or ValueError for a frame that is not part of a handshake.
         """
         message = _decode(body)
         if self._hello is None and isinstance(message, Hello):

@@ -1,4 +1,4 @@
-"""The messages of Raft between two authenticated nodes: their shape, checked before the library sees them. Pure."""
+"""Validates the structure of Raft messages from authenticated peers before the library sees them. Pure."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dsdbd.meta.raft.log.membership import parse_change
 Message = dict[str, Any]
 
 MAX_ENTRY_BYTES: Final = limits.MAX_COMMAND_BYTES + 1024
-"""A command with its type byte, or a membership change."""
+"""The maximum size of a log entry, which is a command with its type byte or a membership change."""
 
 _NONE = type(None)
 _FIELDS: Final[dict[str, dict[str, tuple[type, ...]]]] = {
@@ -31,7 +31,7 @@ _ENTRY_TYPES: Final = frozenset((0, 1, 2))
 
 
 def check_message(value: object) -> Message:
-    """Return ``value`` as a message; raises ValueError when it is none the library could safely take."""
+    """Return ``value`` as a message, or raise ValueError if the library could not process it safely."""
     if not isinstance(value, dict):
         raise ValueError("a Raft message is a map")  # noqa: TRY004  a peer's fault, not a caller's
     kind = value.get("type")
@@ -53,11 +53,11 @@ def check_message(value: object) -> Message:
 
 
 def drop_known_entries(message: Message, term_at: Callable[[int], int | None]) -> bool:
-    """Remove entries from an append that the log already has; whether none is left and the log has later ones.
+    """Strip already known entries from an append; return True if none remain and the log has later entries.
 
-    ``term_at`` gives the term of the log's entry at an index, None where there is none. Raft deletes entries only where
-    they conflict. The library deletes all entries after the previous one and appends them again, so that a crash in
-    between would remove entries that this node has acknowledged.
+    ``term_at`` returns the term of the entry at an index, or None. Raft deletes entries only if they conflict, but the
+    library deletes everything after the previous index and appends it again, so a crash in between would lose
+    acknowledged entries.
     """
     previous = message["prevLogIdx"]
     if previous is None or term_at(previous) != message["prevLogTerm"]:

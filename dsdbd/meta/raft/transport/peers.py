@@ -23,7 +23,7 @@ from dsdbd.meta.raft.transport.messages import Message, check_message
 
 _DUPLICATE_WINDOW_S: Final = 2.0
 _REACH_S: Final = 3.0
-"""How long an address is dialed after the last call of ``reach``."""
+"""How long an address continues to be dialed after the last call to ``reach``."""
 _FROM_LEARNER_NODE: Final = frozenset(("next_node_idx", "apply_command", "apply_command_response"))
 
 _HEARTBEAT: Final = frozenset(("append_entries", "next_node_idx"))
@@ -42,21 +42,21 @@ class Link(Protocol):
         ...
 
     def close(self) -> None:
-        """Close; ``PeerTransport.lost`` follows, now or later."""
+        """Close the link; ``PeerTransport.lost`` is called immediately or later."""
         ...
 
 
 class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
-    """The library's transport over links that others open and authenticate."""
+    """The pysyncobj transport, running over links that are opened and authenticated elsewhere."""
 
     def __init__(self, self_address: str) -> None:
         super().__init__(None, None, None)
         self.self_address = self_address
         self.core: Any = None
         self.dials_all = False
-        """The other voters do not know where this node is: its address has changed."""
+        """Whether to dial every voter, because this node has moved and its peers do not know the new address."""
         self.open_for_messages = False
-        """Messages are dropped until the core has loaded and applied the log on disk."""
+        """Whether to accept messages; False until the core has loaded and applied the log on disk."""
         self.nodes: set[Node] = set()
         self.links: dict[Node, Link] = {}
         self.learners: dict[str, Node] = {}
@@ -72,10 +72,10 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
         self.nodes = set(others)
 
     def role(self) -> PeerRole:
-        """The role that this node claims in a handshake.
+        """Return the role that this node claims in a handshake.
 
-        A vote that may still be rolled back does not count yet: the other nodes may not know of it, and only a learner
-        gets the entries that replace it.
+        An uncommitted promotion does not count, because other nodes may not know of it, and only a learner receives the
+        entries that roll it back.
         """
         return "voter" if self.core.vote_is_certain() else "joining"
 
@@ -100,7 +100,7 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
         return voters
 
     def learner_lag(self, address: str) -> int | None:
-        """Return how many entries a learner lacks; None unless this node leads and replicates to the learner."""
+        """Return how many entries a learner is behind, or None unless this node is the leader replicating to it."""
         learner = self.learners.get(address)
         lag: int | None = None if learner is None else self.core.lag_of(learner)
         return lag
@@ -109,7 +109,7 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
 
     @property
     def ready(self) -> bool:
-        """Always true: the dialer opens the links."""
+        """Always True, because the dial loop opens the links independently."""
         return True
 
     def addNode(self, node: Node) -> None:  # noqa: N802  the library's name
@@ -179,7 +179,7 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
         self.on_activity()
 
     def lost(self, link: Link) -> None:
-        """Note that a link is gone; idempotent."""
+        """Handle the loss of a link; idempotent."""
         node = self._node_of.pop(link, None)
         if node is None or self.links.get(node) is not link:
             return
@@ -195,7 +195,7 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
         self.on_activity()
 
     def received(self, link: Link, value: object) -> None:
-        """Check a decoded value and pass it to the core; raises ValueError for one that is no message."""
+        """Validate a decoded message and pass it to the core. Raises ValueError if it is invalid."""
         node = self._node_of.get(link)
         message = check_message(value)
         self.last_contact_s[link.peer] = link.last_received_s
@@ -221,9 +221,9 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
             self.on_activity()
 
     def dismiss_provisional(self) -> None:
-        """Close the links of provisional peers: this node leads now, and answers "not a member" when they dial again.
+        """Close the links to provisional peers after becoming leader, so that they redial and get "not a member".
 
-        A leader sends them nothing else, and they would wait on a silent link for ever.
+        A leader sends such peers nothing else, so they would otherwise wait on an idle link forever.
         """
         for link, node in list(self._node_of.items()):
             if isinstance(node, TCPNode) and node not in self.nodes:
@@ -232,7 +232,7 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
     # --- for the dialer
 
     def wanted(self) -> list[str]:
-        """Addresses this node ought to dial and has no link to."""
+        """Return the addresses that this node should dial and is not connected to."""
         now_s = monotonic_s()
         self._reach_until_s = {address: end_s for address, end_s in self._reach_until_s.items() if end_s > now_s}
         voters = [node.id for node in self.nodes if node not in self.links and self._should_dial(node)]
@@ -251,7 +251,7 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
         return self.links.get(node) or self.links.get(self.learners.get(node.id))
 
     def _loses_to(self, link: Link, previous: Link) -> bool:
-        """Return whether to close a new link: if both sides dial at once, both keep the link of the larger address."""
+        """Return True to close a new link; after a simultaneous dial, both keep the higher address's link."""
         we_should_dial = self.self_address > link.peer
         crossed = previous.dialed != link.dialed and link.dialed != we_should_dial
         return crossed and monotonic_s() - previous.last_received_s < _DUPLICATE_WINDOW_S
@@ -272,7 +272,7 @@ class PeerTransport(Transport):  # type: ignore[misc]  # the library is untyped
         self._bind(link, node)
         if node in self.nodes:
             self._onNodeConnected(node)
-            # If this node looks for votes: a peer that has just started was not there to answer.
+            # Repeat any pre-vote now, because a peer that has just started missed the previous round.
             self.core.prevote.ask_again()
 
     def _bind(self, link: Link, node: Node) -> None:
