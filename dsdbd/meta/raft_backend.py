@@ -104,8 +104,8 @@ class RaftBackend:
     def _failure(self, error: NotCommitted) -> DiskFull | ProposalFailed:
         if error.reason == "DISK_FULL":
             return DiskFull(
-                f"the metadata cannot change: the disk of the leading meta node {self.leader()} is full; make space "
-                "there, or drop what is not needed"
+                f"the metadata cannot change: the disk of the leader, meta node {self.leader()}, is full; free "
+                "space on that node, or drop data that is not needed"
             )
         return ProposalFailed(self._reason(error), outcome_unknown=error.outcome_unknown)
 
@@ -115,6 +115,7 @@ class RaftBackend:
         have, needed = len(status.voters) - len(missing), len(status.voters) // 2 + 1
         if have < needed:
             return (
-                f"{have} of {len(status.voters)} meta nodes answer, {needed} are needed; missing: {', '.join(missing)}"
+                f"{have} of {len(status.voters)} meta nodes are reachable, {needed} are needed; missing: "
+                f"{', '.join(missing)}"
             )
         return "no leader is elected" if not status.leader else f"not committed ({error.reason.lower()})"

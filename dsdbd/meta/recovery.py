@@ -79,23 +79,26 @@ def refusal(survey: Survey) -> str:
     """Return the reason why this node must not be recovered, or "" if recovery is appropriate."""
     newest = max(survey.answers, key=lambda address: survey.answers[address].recovered_ns, default="")
     if newest and survey.answers[newest].recovered_ns > survey.state.recovered_ns:
-        return f"{newest} was recovered already: start this node, and it joins that one by itself"
+        return f"{newest} has already been recovered: start this node, and it will join automatically"
     follower, leader = next(((one, answer.leader) for one, answer in survey.answers.items() if answer.leader), ("", ""))
     if leader:
         return f"{follower} follows the leader {leader}: the metadata can change. Start this node"
     if survey.own_voters == {survey.tcp_addr}:
-        return "this node votes alone, so that no majority can be missing: start it"
+        return "this node is the only voter, so the quorum cannot be lost: start the node"
     present = len(survey.voters) - len(survey.given_up)
     if 2 * present > len(survey.voters):
         answering = ", ".join(sorted(survey.voters & survey.answers.keys()))
-        this_one = ", and this node is one more" if survey.tcp_addr in survey.voters else ""
+        this_one = ", plus this node" if survey.tcp_addr in survey.voters else ""
         return (
-            f"a majority of the {len(survey.voters)} voters is there: {answering} answer{this_one}. Start this node; "
-            "nothing needs to be given up"
+            f"a majority of the {len(survey.voters)} voters is available: {answering}{this_one}. Start this node; "
+            "no recovery is needed"
         )
     ahead = max(survey.answers, key=lambda address: survey.answers[address].applied_index, default="")
     if ahead and survey.answers[ahead].applied_index > max(survey.last_index, survey.state.index):
-        return f"{ahead} has newer metadata than this node: stop that one and recover there, then start this node"
+        return (
+            f"{ahead} has newer metadata than this node: stop that node and run the recovery there, then start "
+            "this node"
+        )
     return ""
 
 
@@ -146,9 +149,11 @@ def is_given_up(state: MetaState, shard_id: int) -> bool:
 def notices(state: MetaState, now_ns: int) -> list[str]:
     """Return a notice for each recovery in the last week, so that administrators can check for lost changes."""
     return [
-        f"a lost majority was ended at {one.tcp_addr} on {utc(one.at_ns)}: the votes of {', '.join(one.given_up)} were "
-        "given up. Metadata changes that only these nodes had are missing, so dropped users and databases, revoked "
-        "privileges and old passwords may have reappeared"
+        (
+            f"the cluster was recovered from a lost quorum at {one.tcp_addr} on {utc(one.at_ns)}: the voters "
+            f"{', '.join(one.given_up)} were removed. Metadata changes that only these nodes had are missing, so "
+            "dropped users and databases, revoked privileges and old passwords may have reappeared"
+        )
         for one in state.recoveries
         if now_ns - one.at_ns < _TOLD_NS
     ]

@@ -171,7 +171,7 @@ class RaftCore(CoreStatus):
         super()._SyncObj__loadDumpFile(clearJournal)
         if not self._load_complete:
             self._fail(
-                storage_error("the Raft snapshot could not be loaded", CorruptData("see the log for the reason"))
+                storage_error("the Raft snapshot could not be loaded", CorruptData("see the daemon log for the reason"))
             )
         if not self._starting:
             voted, self.is_voter = self.is_voter, self.self_address in self.store.voters

@@ -45,6 +45,7 @@ def storage_error(what: str, error: Exception) -> DSDBError:
     if isinstance(error, OSError):
         return StorageFailed(f"{what}: {error}; check the disk (sudo dmesg), then run: sudo service dsdb start")
     return StorageCorrupt(
-        f"{what}: {error}; check the disk. If it cannot be read any more, restore the directory as it was when "
-        "the node stopped; where other meta nodes run, they have the same metadata, and this node can be replaced"
+        f"{what}: {error}; check the disk. If the data is no longer readable, restore the directory as it was "
+        "when the node stopped; if other meta nodes are running, they have the same metadata and this node can "
+        "be replaced"
     )

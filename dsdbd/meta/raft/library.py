@@ -107,7 +107,7 @@ class _Forbidden:
     """A stub that replaces the pickle module inside the library, so that any overlooked use fails."""
 
     def __getattr__(self, name: str) -> NoReturn:
-        raise RuntimeError(f"pysyncobj reached for pickle.{name}; DSDB never pickles")
+        raise RuntimeError(f"pysyncobj tried to use pickle.{name}, which DSDB does not allow")
 
 
 class _NoPoller:

@@ -88,7 +88,7 @@ class RaftNode:
         for address in (self_address, *bootstrap):
             check_address(address)
         if not bootstrap:
-            raise ValueError("bootstrap names no voter; give this node's own address to found a cluster")
+            raise ValueError("bootstrap lists no voters; pass this node's own address to create a cluster")
         self.self_address = self_address
         self._data_dir = data_dir
         self._bootstrap = tuple(bootstrap)
@@ -183,7 +183,7 @@ class RaftNode:
         """Return the voters for a new journal; a snapshot without a journal is an error, as the votes are lost."""
         snapshot = self._data_dir / "raft.snap"
         if snapshot.exists() and not (self._data_dir / "raft.journal").exists():
-            raise CorruptData(f"{snapshot} is there but the Raft journal beside it is gone")
+            raise CorruptData(f"{snapshot} exists, but the Raft journal in the same directory is missing")
         return self._bootstrap
 
     def vote_again(self) -> None:
@@ -291,14 +291,16 @@ class RaftNode:
         ValueError for the empty command, or MetaRefused when the state machine raised.
         """
         if not command:
-            raise ValueError("the empty command is the barrier's")
+            raise ValueError("the empty command is reserved for barriers")
         if len(command) > limits.MAX_COMMAND_BYTES:
             raise BodyTooLarge(
-                f"a metadata command of {len(command)} bytes is over the limit of {limits.MAX_COMMAND_BYTES}; divide it"
+                f"a metadata command of {len(command)} bytes exceeds the limit of {limits.MAX_COMMAND_BYTES}; split it"
             )
         answer = await self._commit(lambda done: self._core.submit(command, done), timeout_s)
         if isinstance(answer, ApplyFailed):
-            raise MetaRefused(f"the metadata refused the command at index {answer.index}: {answer.error}")
+            raise MetaRefused(
+                f"the metadata state machine rejected the command at index {answer.index}: {answer.error}"
+            )
         return bytes(answer)
 
     async def barrier(self, timeout_s: float) -> int:

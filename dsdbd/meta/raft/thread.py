@@ -31,7 +31,7 @@ class LoopThread:
     def loop(self) -> asyncio.AbstractEventLoop:
         """The thread's event loop. Raises RuntimeError if the thread has not been started."""
         if self._loop is None:
-            raise RuntimeError("the Raft thread does not run")
+            raise RuntimeError("the Raft thread is not running")
         return self._loop
 
     async def start(self) -> None:

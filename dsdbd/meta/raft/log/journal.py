@@ -60,7 +60,7 @@ class Journal:
         try:
             state = records.replay(data)
         except CorruptData as error:
-            raise CorruptData(f"the Raft journal {self.path} is damaged: {error.message}") from None
+            raise CorruptData(f"the Raft journal {self.path} is corrupt: {error.message}") from None
         if state.valid_bytes < len(data):
             # The process crashed before these bytes were synced, so they were never acknowledged.
             descriptor = os.open(self.path, os.O_WRONLY | os.O_CLOEXEC)

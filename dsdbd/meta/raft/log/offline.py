@@ -78,7 +78,7 @@ def rename_voter(data_dir: Path, address: str) -> None:
     if voters == {address}:
         return
     if len(voters) != 1:
-        raise ValueError(f"{len(voters)} nodes vote; only a node that votes alone can be renamed")
+        raise ValueError(f"there are {len(voters)} voters; only a sole voter can be renamed")
     (former,) = voters
     if journal.entries:
         journal.term, journal.vote = journal.term + 1, address
@@ -134,14 +134,14 @@ def _read(data_dir: Path) -> tuple[records.JournalContent, tuple[SnapshotHeader,
     except FileNotFoundError:
         return None
     except CorruptData as error:
-        raise CorruptData(f"the Raft journal {path} is damaged: {error.message}") from None
+        raise CorruptData(f"the Raft journal {path} is corrupt: {error.message}") from None
     path = data_dir / _SNAPSHOT
     try:
         return journal, decode_snapshot(path.read_bytes())
     except FileNotFoundError:
         return journal, None
     except CorruptData as error:
-        raise CorruptData(f"the Raft snapshot {path} is damaged: {error.message}") from None
+        raise CorruptData(f"the Raft snapshot {path} is corrupt: {error.message}") from None
 
 
 def _voters(journal: records.JournalContent, snapshot: tuple[SnapshotHeader, bytes] | None) -> frozenset[str]:

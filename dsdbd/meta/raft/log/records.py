@@ -140,7 +140,7 @@ def replay(data: bytes) -> JournalContent:
     Raises CorruptData when the file is not a journal or a record is unreadable although it had been synced.
     """
     if len(data) < FILE_HEADER_BYTES or data[: len(MAGIC)] != MAGIC:
-        raise CorruptData("it does not begin like a Raft journal")
+        raise CorruptData("the file does not start with a Raft journal header")
     _, salt = _FILE_HEADER.unpack_from(data)
     state = JournalContent(salt=salt, valid_bytes=FILE_HEADER_BYTES)
     while (record := parse_record(data, state.valid_bytes, salt)) is not None:
@@ -148,9 +148,11 @@ def replay(data: bytes) -> JournalContent:
         state.valid_bytes = record.end
     witness = _witness_of_corruption(data, state.valid_bytes, salt)
     if witness is not None:
-        raise CorruptData(f"the record at byte {state.valid_bytes} is damaged (a sound one follows at byte {witness})")
+        raise CorruptData(
+            f"the record at byte {state.valid_bytes} is corrupt (a valid record follows at byte {witness})"
+        )
     if not state.members:
-        raise CorruptData("it does not say which voters it started with")
+        raise CorruptData("the initial list of voters is missing")
     return state
 
 

@@ -50,22 +50,22 @@ def encode_snapshot(header: SnapshotHeader, state: bytes) -> bytes:
 def decode_snapshot(data: bytes) -> tuple[SnapshotHeader, bytes]:
     """Return header and state; raises CorruptData for a wrong checksum or a size over the limit."""
     if len(data) < _PREFIX.size:
-        raise CorruptData("it is shorter than its own header")
+        raise CorruptData("the file is shorter than its header")
     magic, crc, head_bytes = _PREFIX.unpack_from(data)
     body = memoryview(data)[_PREFIX.size :]
     if magic != MAGIC or zlib.crc32(body, head_bytes) != crc:
-        raise CorruptData("its checksum does not match")
+        raise CorruptData("checksum mismatch")
     try:
         entry, previous, voters, size_bytes = codec.decode(body[:head_bytes])
         header = SnapshotHeader(LogEntry(*entry), LogEntry(*previous), tuple(voters))
         if size_bytes > limits.MAX_RAFT_SNAPSHOT_BYTES:
-            raise CorruptData(f"it would unpack to {size_bytes} bytes")
+            raise CorruptData(f"the uncompressed size of {size_bytes} bytes exceeds the limit")
         # Allow one extra byte, to detect a state that is longer than the header declares.
         state = zlib.decompressobj().decompress(body[head_bytes:], size_bytes + 1)
     except (ValueError, TypeError, zlib.error) as error:
-        raise CorruptData(f"it is not a snapshot: {error}") from None
+        raise CorruptData(f"invalid snapshot data: {error}") from None
     if len(state) != size_bytes:
-        raise CorruptData("its state has another size than announced")
+        raise CorruptData("the size of the state does not match the header")
     return header, state
 
 
@@ -107,7 +107,7 @@ class SnapshotStore:
         try:
             header, state = decode_snapshot(read_file(self.path))
         except CorruptData as error:
-            raise CorruptData(f"the Raft snapshot {self.path} is damaged: {error.message}") from None
+            raise CorruptData(f"the Raft snapshot {self.path} is corrupt: {error.message}") from None
         self.index = header.entry.log_index
         return header, state
 
@@ -154,7 +154,7 @@ class SnapshotStore:
     def _write(self, header: SnapshotHeader, state: bytes) -> None:
         try:
             if len(state) > limits.MAX_RAFT_SNAPSHOT_BYTES:
-                raise CorruptData(f"a state of {len(state)} bytes is over the limit of a snapshot")
+                raise CorruptData(f"the state of {len(state)} bytes exceeds the snapshot size limit")
             durable_files.write_atomic(self.path, encode_snapshot(header, state))
             self._written = header
         except (OSError, CorruptData) as error:
@@ -205,7 +205,7 @@ class SnapshotStore:
         self._receiving_bytes += len(chunk)
         if self._receiving_bytes > limits.MAX_RAFT_SNAPSHOT_BYTES:
             self._receiving = None
-            raise CorruptData("the leader sends a snapshot over the size limit")
+            raise CorruptData("the snapshot from the leader exceeds the size limit")
         self._receiving.append(chunk)
         if not last:
             return False

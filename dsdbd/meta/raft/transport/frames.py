@@ -39,7 +39,7 @@ class FrameReader:
         while len(self._buffer) >= _SIZE.size:
             size_bytes = _SIZE.unpack_from(self._buffer)[0]
             if size_bytes > self.limit_bytes:
-                raise ValueError(f"a frame of {size_bytes} bytes is over the limit of {self.limit_bytes}")
+                raise ValueError(f"a frame of {size_bytes} bytes exceeds the limit of {self.limit_bytes}")
             end = _SIZE.size + size_bytes
             if len(self._buffer) < end:
                 return
@@ -69,5 +69,5 @@ class FrameAuthenticator:
         """Return the payload of the next received body; raises ValueError when its tag is wrong."""
         tag, payload = body[:TAG_BYTES], body[TAG_BYTES:]
         if not hmac.compare_digest(tag, self._tag(payload)):
-            raise ValueError("a frame was changed, repeated or lost on its way")
+            raise ValueError("frame authentication failed: a frame was modified, replayed or lost in transit")
         return payload

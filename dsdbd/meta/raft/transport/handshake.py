@@ -141,9 +141,9 @@ def _explain(kind: RefusalKind, ours: Credentials, peer: str, their_cluster: str
     match kind:
         case "cluster" if their_cluster.split(",")[0] == ours.cluster_id.split(",")[0]:
             return (
-                f"{peer} votes in {their_cluster!r} and this node ({ours.address}) in {ours.cluster_id!r}: a lost "
-                "majority was ended with dsdbd recover. The node from before that joins the other one by itself; one "
-                "of an older version does so after its upgrade"
+                f"{peer} votes in {their_cluster!r} and this node ({ours.address}) in {ours.cluster_id!r}: the "
+                "cluster was recovered from a lost quorum with dsdbd recover. The node that missed the recovery "
+                "rejoins automatically; if it runs an older version, it rejoins after it is upgraded"
             )
         case "cluster":
             return (
@@ -156,18 +156,22 @@ def _explain(kind: RefusalKind, ours: Credentials, peer: str, their_cluster: str
                 "give both the same one"
             )
         case "address":
-            where = f"the node there calls itself {stands_at}" if stands_at else "it was called by another name"
+            where = (
+                f"the node at that address identifies itself as {stands_at}"
+                if stands_at
+                else "it was addressed by another name"
+            )
             return (
                 f"{peer} was dialed by {ours.address}, but {where} (clusters {their_cluster!r} and "
                 f"{ours.cluster_id!r}); correct the advertised address or the name resolution"
             )
         case "identity":
             return (
-                f"{peer} claims the address of this node ({ours.address}, cluster {ours.cluster_id!r}); "
-                "two nodes use the same identity, stop the copy"
+                f"{peer} claims the address of this node ({ours.address}, cluster {ours.cluster_id!r}); two nodes "
+                "have the same identity, so stop the duplicate"
             )
         case "version":
-            return f"{peer} and this node ({ours.address}) speak different Raft protocols; upgrade the older one"
+            return f"{peer} and this node ({ours.address}) use different Raft protocol versions; upgrade the older node"
 
 
 class Dialer:
@@ -191,7 +195,7 @@ class Dialer:
         if isinstance(answer, Refusal):
             raise HandshakeRefused(target, _explain(answer.kind, ours, target, answer.cluster, answer.sender))
         if not isinstance(answer, Challenge):
-            raise ValueError("the acceptor answered out of turn")  # noqa: TRY004  a peer's fault, not a caller's
+            raise ValueError("unexpected handshake frame from the acceptor")  # noqa: TRY004  a peer's fault, not a caller's
         transcript = self.hello + answer.nonce
         key = ours.proved_key(b"acceptor", transcript, answer.proof)
         if key is None:
@@ -221,7 +225,7 @@ class Acceptor:
             return None, self._finish(self._hello, message)
         if self._hello is not None and isinstance(message, Refusal) and message.kind == "secret":
             raise self._refusal("secret", self._hello, with_reply=False)
-        raise ValueError("the dialer spoke out of turn")
+        raise ValueError("unexpected handshake frame from the dialer")
 
     def _refusal(self, kind: RefusalKind, hello: Hello, *, with_reply: bool = True) -> HandshakeRefused:
         ours = self._ours

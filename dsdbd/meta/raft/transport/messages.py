@@ -33,14 +33,14 @@ _ENTRY_TYPES: Final = frozenset((0, 1, 2))
 def check_message(value: object) -> Message:
     """Return ``value`` as a message, or raise ValueError if the library could not process it safely."""
     if not isinstance(value, dict):
-        raise ValueError("a Raft message is a map")  # noqa: TRY004  a peer's fault, not a caller's
+        raise ValueError("a Raft message must be a map")  # noqa: TRY004  a peer's fault, not a caller's
     kind = value.get("type")
     fields = _FIELDS.get(kind) if isinstance(kind, str) else None
     if fields is None:
         raise ValueError("unknown type of Raft message")
     for name, types in fields.items():
         if type(value.get(name)) not in types:
-            raise ValueError(f"{kind}: {name} is missing or of a wrong type")
+            raise ValueError(f"{kind}: {name} is missing or has the wrong type")
     if kind == "append_entries":
         _check_append(value)
     elif kind == "apply_command":
@@ -74,7 +74,7 @@ def drop_known_entries(message: Message, term_at: Callable[[int], int | None]) -
 
 def _check_append(message: Message) -> None:
     if "transmission" in message:
-        raise ValueError("append_entries: entries in pieces are never sent")
+        raise ValueError("append_entries: fragmented entries are not supported")
     if "prevLogIdx" not in message:
         _check_chunk(message.get("serialized"))
         return
@@ -95,7 +95,7 @@ def _check_chunk(chunk: object) -> None:
     if chunk is None:
         return
     if not isinstance(chunk, list) or [type(part) for part in chunk] != [bytes, bool, bool]:
-        raise ValueError("append_entries: malformed piece of a snapshot")
+        raise ValueError("append_entries: malformed snapshot chunk")
 
 
 def _check_command(command: bytes, types: frozenset[int]) -> None:
