@@ -111,15 +111,15 @@ def consequences(survey: Survey, written_ns: int) -> str:
     orphans = [place.shard.id for place in shards if not owners & set(place.shard.owners)]
     which = f": {shard_list(orphans)}" if orphans else ""
     return f"""\
-{survey.tcp_addr} would vote alone and go on with the metadata that it has.
+{survey.tcp_addr} would become the only voter and continue with its local metadata.
 voters now:     {", ".join(sorted(survey.voters))}
-given up:       {lost}, which do not answer
+given up:       {lost} (unreachable)
 metadata here:  index {max(survey.last_index, state.index)}, written {utc(written_ns)}
 may be missing: databases, retention policies, users and shards that were created after that time
 may reappear:   users and databases that were dropped after that time, revoked privileges, and old passwords
-shards:         {len(orphans)} of {len(shards)} have no owner that answers{which}
+shards:         {len(orphans)} of {len(shards)} have no reachable owner{which}
 After the recovery, check SHOW USERS, SHOW GRANTS and SHOW DATABASES, and repeat the changes that are missing.
-If {lost} are only cut off and still run, their metadata changes are discarded when they reach this node again.
+If {lost} are only partitioned and still running, their metadata changes are discarded when they reach this node again.
 Their points are kept: "dsdb status" lists the shards that this node does not know, and the command that restores them.
 """
 
