@@ -1,7 +1,7 @@
 """Parses command-line flags in the style of Go's flag package, as InfluxDB's tools do.
 
-``-name value``, ``-name=value`` and the same with two dashes; a boolean flag takes a value only after ``=``.
-Parsing stops at ``--``, at a lone ``-`` and at the first word that is not a flag.
+A flag is written ``-name value`` or ``-name=value``, with one or two dashes. A boolean flag takes a value only after
+``=``. Parsing stops at ``--``, at a lone ``-`` and at the first argument that is not a flag.
 """
 
 from __future__ import annotations

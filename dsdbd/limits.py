@@ -185,8 +185,7 @@ This is enough for a percent-encoded ASCII statement of ``MAX_QUERY_CHARS``. A l
 or in the URL.
 """
 MAX_LOGIN_FORM_BYTES_HELD = 32 << 20
-"""Total size of the forms over 64 KiB that one node holds for clients that are not authenticated yet; further forms are
-rejected with 503."""
+"""Total size of the forms over 64 KiB that one node holds for unauthenticated clients. More are rejected with 503."""
 MAX_LOGGED_PATH_CHARS = 800
 """Maximum length of a write or query URL in the access log."""
 MAX_LOGGED_HEADER_CHARS = 150
@@ -329,8 +328,7 @@ MAX_SQL_ROW_BYTES = 64 << 20
 MAX_SQL_SPOOL_BYTES = 1 << 30
 """Total size of the SQL results that one node spools to disk for paused clients, to free their statement slots."""
 SQL_WORKER_BUFFER_BYTES = 128 << 20
-"""Memory that an SQL worker may use beyond its share of ``max-memory``, for Arrow batches that DuckDB does not
-count."""
+"""Memory that a SQL worker may use beyond its share of ``max-memory``, for Arrow batches that DuckDB does not track."""
 MAX_SQL_SESSION_BYTES = 8 << 20
 """Total size of a session's prepared statements, and separately of its parameters.
 

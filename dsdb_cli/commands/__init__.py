@@ -1,1 +1,1 @@
-"""`dsdb status`, `dsdb node`, `dsdb demo` and `dsdb -import`: commands that run once and exit."""
+"""Subcommands that run once and exit, such as `dsdb status`, `dsdb node`, `dsdb demo` and `dsdb -import`."""

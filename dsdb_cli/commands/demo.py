@@ -160,7 +160,7 @@ class Cluster:
         if plan.number > 1:
             words += ["-join", self.plans[0].meta_address]
         with plan.log_path.open("wb") as log:
-            process = subprocess.Popen(  # noqa: S603 - the daemon's own program, without a shell
+            process = subprocess.Popen(  # noqa: S603 - the daemon executable, without a shell
                 words,
                 stdin=subprocess.DEVNULL,
                 stdout=log,

@@ -1,4 +1,4 @@
-"""Command line of `dsdb export`, parsed into options."""
+"""Parses the command line of `dsdb export`."""
 
 from __future__ import annotations
 

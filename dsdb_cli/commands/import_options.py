@@ -1,4 +1,4 @@
-"""Command line of `dsdb import`, parsed into options."""
+"""Parses the command line of `dsdb import`."""
 
 from __future__ import annotations
 

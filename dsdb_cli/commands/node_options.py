@@ -1,4 +1,4 @@
-"""Command line of `dsdb node`, parsed into options."""
+"""Parses the command line of `dsdb node`."""
 
 from __future__ import annotations
 

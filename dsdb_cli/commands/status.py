@@ -33,7 +33,7 @@ _STATE_COLUMN = _HEADER.index("STATE")
 
 @dataclass(frozen=True, slots=True)
 class StatusOptions:
-    """The command line of `dsdb status`."""
+    """The options of `dsdb status`."""
 
     server: ServerOptions
     output_format: str

@@ -1,4 +1,4 @@
-"""Command line of the shell, parsed into options."""
+"""Parses the shell's command line."""
 
 from __future__ import annotations
 

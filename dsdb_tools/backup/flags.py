@@ -1,4 +1,4 @@
-"""Command lines of `dsdb backup` and `dsdb restore`, parsed into options."""
+"""Parses the command lines of `dsdb backup` and `dsdb restore`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Command lines of `dsdb report` and `dsdb doctor`, parsed into options."""
+"""Parses the command lines of `dsdb report` and `dsdb doctor`."""
 
 from __future__ import annotations
 

@@ -48,7 +48,7 @@ class GivenValue(msgspec.Struct, frozen=True):
 
 
 class Problem(msgspec.Struct, frozen=True):
-    """One line of a ConfigError."""
+    """A configuration error, which becomes one line of a ConfigError's message."""
 
     rank: int
     line: int
