@@ -57,7 +57,7 @@ def _batches(client: Client, body: io.BufferedReader) -> Iterator[Any]:
                 yield from stream
     except (pa.ArrowInvalid, OSError) as error:
         client.close()
-        raise ConnectionFailed(f"The response of {client.endpoint.url} ended early: {error}") from error
+        raise ConnectionFailed(f"The response from {client.endpoint.url} is truncated: {error}") from error
     except GeneratorExit:
         client.close()
         raise

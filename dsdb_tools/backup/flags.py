@@ -280,7 +280,7 @@ def _destination(parsed: Parsed, missing: str) -> str:
         try:
             parse_bucket(text)
         except ValueError as error:
-            raise UsageError(f"the address of the bucket cannot be used: {error}") from None
+            raise UsageError(f"invalid bucket address: {error}") from None
     return text
 
 

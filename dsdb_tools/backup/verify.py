@@ -94,7 +94,7 @@ def open_directory(options: RestoreOptions) -> BackupDirectory:
     """Open the destination to restore from. Raises ShellError if it holds InfluxDB files or a node's data."""
     path = Path(options.destination)
     if not is_bucket(options.destination) and is_node_directory(path):
-        raise ShellError(f"{path} is a directory of a node, not a backup. To copy its points: {import_command(path)}")
+        raise ShellError(f"{path} is a node's directory, not a backup. To copy its points, run: {import_command(path)}")
     if not is_bucket(options.destination) and path.is_dir() and find_files(path) is not None:
         raise ShellError(
             f"{path} contains InfluxDB 1.x files: 'dsdb import {path}' copies their points into the cluster"

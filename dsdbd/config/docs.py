@@ -114,7 +114,7 @@ def render_example() -> str:
 def _section(section: Section) -> str:
     lines = [f"## `{section.title}`" if section.name else "## Top-level settings", ""]
     lines += [section.help if section.name else "These settings must appear before the first `[section]`.", ""]
-    heads = ["key", "default", "kind", "bounds", "what it does"]
+    heads = ["key", "default", "kind", "bounds", "description"]
     can_reload = any(setting.reloads for setting in section.settings.values())
     heads += ["reload"] if can_reload else []
     lines += [_row(heads), _row(["---"] * len(heads))]
