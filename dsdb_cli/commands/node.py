@@ -251,7 +251,7 @@ def _require_document(client: Client, status: int, document: Any) -> Any:
 def plan_lines(plan: Mapping[str, Any]) -> list[str]:
     """Format the cluster's plan: the shards that will move, or the reasons why the change was rejected."""
     if plan["refusals"]:
-        return ["refused:", *(f"  {sentence}" for sentence in plan["refusals"])]
+        return ["rejected:", *(f"  {sentence}" for sentence in plan["refusals"])]
     moves, notes = plan["moves"], [str(note) for note in plan.get("notes") or ()]
     if notes:
         return notes

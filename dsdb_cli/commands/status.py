@@ -79,10 +79,10 @@ def status_lines(document: Mapping[str, Any], *, colours: bool) -> list[str]:
     """Format a /cluster/status response for the terminal. Missing values are shown as ``-``."""
     nodes = [node for node in document.get("nodes") or () if isinstance(node, Mapping)]
     lines = [
-        f"cluster  {value_text(document.get('cluster_id'))}, version {value_text(document.get('version'))}",
-        f"status   {_coloured(value_text(document.get('status')), colours)}",
-        f"leader   {_leader(document)}",
-        f"shards   {_shards(document.get('shards') or {})}",
+        f"cluster    {value_text(document.get('cluster_id'))}, version {value_text(document.get('version'))}",
+        f"status     {_coloured(value_text(document.get('status')), colours)}",
+        f"leader     {_leader(document)}",
+        f"shards     {_shards(document.get('shards') or {})}",
         *_losses(document.get("losses_borne") or {}),
         *_activity(document),
         *_encryption(nodes),
@@ -132,7 +132,7 @@ def _losses(borne: Mapping[str, Any]) -> list[str]:
         ends["reads"] = "reads and writes"
         del known["writes"]
     return [
-        f"{'' if number else 'losses':<8} {_loss(spare, ends[what])}"
+        f"{'' if number else 'tolerance':<10} {_loss(spare, ends[what])}"
         for number, (what, spare) in enumerate(known.items())
     ]
 
@@ -159,15 +159,15 @@ def _activity(document: Mapping[str, Any]) -> list[str]:
     if draining := moves.get("draining"):
         parts.append(f"draining: data node {', '.join(map(str, draining))}")
     if parts:
-        lines.append(f"moves    {'; '.join(parts)}")
+        lines.append(f"moves      {'; '.join(parts)}")
     if hint_bytes is not None and int(hint_bytes):
-        lines.append(f"handoff  {size_text(int(hint_bytes))} of hints queued for nodes that were unreachable")
+        lines.append(f"handoff    {size_text(int(hint_bytes))} of hints queued for nodes that were unreachable")
     backup = document.get("backup")
     if isinstance(backup, Mapping):
         age_s = backup.get("age_s")
         last = "none yet" if age_s is None else f"{duration_text(float(age_s))} ago"
         under_way = ", another backup is in progress" if backup.get("is_running") else ""
-        lines.append(f"backup   {last}, to {value_text(backup.get('destination'))}{under_way}")
+        lines.append(f"backup     {last}, to {value_text(backup.get('destination'))}{under_way}")
     return lines
 
 

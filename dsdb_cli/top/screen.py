@@ -219,7 +219,7 @@ def _queries(queries: Sequence[RunningQuery], selected: RunningQuery | None, wid
             Cell(host),
             Cell(query.user or query.address or "-"),
             Cell(query.database or "-"),
-            Cell(("(ending) " if query.killed else "") + " ".join(query.text.split())),
+            Cell(("(killed) " if query.killed else "") + " ".join(query.text.split())),
         ]
         for host, query in queries
     ]
