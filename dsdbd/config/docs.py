@@ -64,13 +64,13 @@ invisible characters, `"1.5 GB"`, `"10 seconds"`, `8088` for `":8088"`, spaces b
 brackets around a section name. The file can be encoded as UTF-8 or UTF-16, with any line endings.
 
 A variable name consists of the prefix, section and key in uppercase, joined by `_`, with `-` replaced by `_`. Top-level
-settings have no section part. An empty variable is treated as unset. A variable that has one of the prefixes but matches
-no setting is ignored with a warning. `DSDB_GRAPHITE_0_ENABLED` applies to the first `[[graphite]]` entry, and
+settings have no section part. An empty variable is treated as unset. A variable that has one of the prefixes but
+matches no setting is ignored with a warning. `DSDB_GRAPHITE_0_ENABLED` applies to the first `[[graphite]]` entry, and
 `DSDB_GRAPHITE_ENABLED` applies to all entries.
 
-In a path, `~` expands to the home directory, and `$NAME` or `${NAME}` to the value of that variable. An empty address is
-treated as unset, unless the setting's description states that it disables the listener. An empty directory setting is
-an error if its service is enabled.
+In a path, `~` expands to the home directory, and `$NAME` or `${NAME}` to the value of that variable. An empty address
+is treated as unset, unless the setting's description states that it disables the listener. An empty directory setting
+is an error if its service is enabled.
 
 ## Settings without effect
 
