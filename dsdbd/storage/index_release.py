@@ -78,7 +78,7 @@ class IndexRelease:
         self._running = threading.Lock()
 
     def stop(self) -> None:
-        """Ask ``run`` to return as soon as possible."""
+        """Signal the release loop to exit as soon as possible."""
         self._closing.set()
 
     def run(self) -> None:

@@ -46,7 +46,7 @@ class Compactor:
         """The estimated memory of the running compaction."""
 
     def stop(self) -> None:
-        """Ask ``run`` to return. An interrupted compaction leaves no file behind."""
+        """Signal the compaction loop to exit. An interrupted compaction leaves no file behind."""
         self._closing.set()
         with self._work:
             self._work.notify_all()

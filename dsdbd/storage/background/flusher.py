@@ -136,7 +136,7 @@ class Flusher:
         self._closing = False
 
     def stop(self) -> None:
-        """Ask ``run`` to return after it has flushed the current measurement."""
+        """Signal the flush loop to exit after it has flushed the current measurement."""
         self._closing = True
         self._due.set()
 

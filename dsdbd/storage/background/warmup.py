@@ -49,7 +49,7 @@ class Warmup:
         self.is_done = False
 
     def stop(self) -> None:
-        """Ask ``run`` to return as soon as possible."""
+        """Signal the warmup thread to exit as soon as possible."""
         self._closing.set()
 
     def save_column_list(self) -> None:

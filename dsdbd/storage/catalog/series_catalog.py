@@ -43,9 +43,10 @@ _making = threading.Lock()
 class CatalogEntry:
     """The series of one measurement. All methods are thread-safe.
 
-    Series are kept in a dictionary until a query, a flush or their number requires an index. Adding a series to the
-    dictionary is about 100 times faster than adding it to the index, and bulk indexing is about 10 times faster. Many
-    home automation and MQTT measurements have only one series, whose key uses 2% of the memory of an index.
+    Series are stored in a dictionary until a query or a flush needs an index, or until there are too many. Adding a
+    series to the dictionary is about 100 times faster than adding it to the index, and bulk indexing is about 10 times
+    faster. Many home automation and MQTT measurements have only one series, whose key uses 2% of the memory of an
+    index.
     """
 
     __slots__ = ("_changes", "_index", "_key_caches", "_meter", "_new", "number_of_measurement")

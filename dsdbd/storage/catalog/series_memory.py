@@ -20,15 +20,14 @@ _MEASUREMENT_AGE_S = 0.02
 
 
 class SeriesMemory:
-    """Adds up the meters of all catalogs and loaded shards, including those that only a running query still uses.
+    """Thread-safe accounting of series index memory across all catalogs and loaded shards.
 
-    Thread-safe.
+    Retired catalogs that a running query still uses are included.
 
     Attributes:
         limit_bytes: The share of the series index in the memory budget.
-        is_full: Whether the shards that are being written leave no room for new series.
-        key_caches: The limit of the key caches, which do not count towards ``limit_bytes``.
-
+        is_full: Whether the actively written shards leave no memory for new series.
+        key_caches: The limit of the key caches, which are not included in ``limit_bytes``.
     """
 
     def __init__(self, limit_bytes: int, key_cache_bytes: int) -> None:

@@ -80,7 +80,7 @@ def column_names(
 
 
 def _numbered(key: str, used: set[str]) -> str:
-    """Return an unused name whose suffix encodes the key's capitalization, so that all files choose the same."""
+    """Return an unused column name whose suffix encodes the key's capitalization and is stable across files."""
     number = 1 + sum(1 << at % 31 for at, letter in enumerate(key) if letter != letter.lower())
     while (name := f"{key}_{number}").lower() in used:
         number += 1

@@ -43,7 +43,7 @@ SHARED_DIR = escape_name("")
 """The directory of the shared segments. It uses the empty measurement name, which also denotes them in file lists."""
 TOMBSTONES_FILE = "tombstones.json"
 _SMALL_FILE_FACTOR = 8
-"""A new segment counts as small if the disk has room for this many more of its size."""
+"""A new segment may use the disk reserve if the remaining free space is at least this multiple of its size."""
 
 
 class ShardInfo(msgspec.Struct):

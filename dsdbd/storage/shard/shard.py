@@ -327,7 +327,7 @@ class Shard:
 
     @contextlib.contextmanager
     def _changing_files(self, lock: threading.RLock) -> Iterator[ShardState]:
-        """Yield the current state, which the lock keeps from being replaced."""
+        """Hold ``lock``, which prevents the shard state from being replaced, and yield the current state."""
         with lock:
             state = self.state
             try:

@@ -36,7 +36,10 @@ A dedicated segment needs a column for each, which is many times slower to write
 _FEW_ROWS = 32
 _LONG_STRING_BYTES = 256
 _MAX_LONG_STRINGS = 64
-"""Shared segments and their caches are sized by value counts, so that more long strings need a dedicated file."""
+"""A measurement with more long strings than this gets a dedicated file.
+
+Shared segments and their caches are sized by value count.
+"""
 _KEY_COPIES, _KEY_OVERHEAD_BYTES = 4, 200
 """Writing a shared segment needs about this many copies of each series key, plus this overhead per series."""
 _MIN_SERIES_TO_MOVE = 64

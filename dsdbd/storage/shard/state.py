@@ -286,7 +286,7 @@ class ShardState:
         )
 
     def _check_may_quarantine(self, error: CorruptData | DamagedBlock) -> None:
-        """Leave a corrupt file to the current state, which finds it when the read is retried."""
+        """Raise ShardUnavailable if this state is retired. A retry quarantines the file in the current state."""
         if self._is_retired:
             raise ShardUnavailable(
                 f"{error.message}; the corruption was detected while reading shard {self.shard_id}; retry the request"
