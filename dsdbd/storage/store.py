@@ -359,7 +359,9 @@ class Store:
         except OSError as error:
             if is_disk_full(error):
                 raise DiskFull(f"cannot store the delete: {shard.directory} is full") from error
-            raise ShardUnavailable(f"cannot delete from shard {key.shard_id}: {error}; check the disk") from error
+            raise ShardUnavailable(
+                f"cannot store the delete in shard {key.shard_id}: {error}; check the disk"
+            ) from error
 
     def _accept(self, group: Sequence[PendingRecord]) -> list[PendingRecord]:
         """Validate records before they are written to the WAL. Fail the invalid records and return the rest."""

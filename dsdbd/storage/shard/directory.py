@@ -354,8 +354,8 @@ class ShardDirectory:
             path.rename(kept)
             durable_files.fsync_dir(path.parent)
             message = (
-                f"{error.message}; the file is kept as {kept}; repair brings back what other owners of shard "
-                f"{self._key.shard_id} hold of its rows"
+                f"{error.message}; the file is kept in quarantine as {kept}; anti-entropy repair will restore any "
+                f"of its rows that other replicas of shard {self._key.shard_id} have"
             )
             self._report(Quarantined(message, kept, self._key.shard_id))
         except OSError as failure:
