@@ -17,14 +17,14 @@ def read(
     fields: list[int],
     max_values: int,
 ) -> tuple[Int32s, Int64s, Int64s, dict[str, Column]] | tuple[()] | None:
-    """Return the runs, timestamps and fields of the rows that have a value; an empty tuple if there are none.
+    """Return the runs, timestamps and fields of the rows that have a value, or an empty tuple if there are none.
 
-    ``types`` has no strings, and ``fields`` has the number of each of its fields in ``values``. ``numbers`` are the
-    selected series, ascending and at least one. No row may be deleted. Return None if there are more than
-    ``max_values`` values, if a value was overwritten, or if many row groups have to be decoded.
+    ``types`` must not include string fields, and ``fields`` holds the ID that each field has in ``values``. ``numbers``
+    is a non-empty, ascending array of the selected series IDs. Tombstones are not applied. Returns None if the general
+    scan is needed: there are more than ``max_values`` values, a value was overwritten, or many row groups are uncached.
 
     Raises DamagedBlock, OSError and WouldBlock.
     """
 
 def extent(tables: list[ValueTable], fields: Sequence[int], known_series: Bools) -> tuple[int, int, int] | None:
-    """Return the count and the time range of the values of some fields; None if one belongs to an unknown series."""
+    """Return the count and time range of the given fields' values, or None if any is in an unknown series."""

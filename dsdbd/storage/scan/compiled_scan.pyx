@@ -1,5 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Selects the rows of a small scan and merges them (``small_scan.hpp``). ``scan.Scan`` is the reference."""
+"""Compiled fast path for small scans, which selects rows here and merges them in ``small_scan.hpp``.
+
+``scan.Scan`` is the general implementation and defines the expected results.
+"""
 
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from libc.stdint cimport INT64_MAX, INT64_MIN, int32_t, int64_t, uint8_t
@@ -45,12 +48,12 @@ cdef extern from "small_scan.hpp" namespace "small_scan" nogil:
         bint merge(int64_t, bint) except +
 
 cdef int64_t LONG_RUN_ROWS = 65_536
-"""Longer runs are narrowed by the statistics of their row groups before any timestamp is read."""
+"""Runs with more rows than this are trimmed using row group statistics before any timestamp is read."""
 cdef int MAX_LOADS = 8
-"""The general scan is better at decoding many row groups."""
+"""Maximum number of cache misses before falling back to the general scan, which decodes in bulk."""
 cdef int64_t VALUES_WITH_GIL = 50_000
 cdef int64_t COST_DIVISOR = 4
-"""The general scan takes at least this many times as long for each value."""
+"""Divisor for the nonblocking read budget, because this scan is at least this many times faster per value."""
 
 cdef object empty = np.empty
 cdef object INT64 = np.dtype(np.int64), INT32 = np.dtype(np.int32), BOOL = np.dtype(np.bool_)
@@ -59,7 +62,7 @@ cdef object FLOAT = FieldType.FLOAT, BOOLEAN = FieldType.BOOLEAN
 
 
 class _Declined(Exception):
-    """The general scan has to read these rows."""
+    """Raised when the fast path does not apply and the caller must fall back to the general scan."""
 
 
 cdef struct Span:
@@ -71,7 +74,7 @@ cdef struct Span:
 
 
 cdef char* address(object array, int64_t size_bytes) except NULL:
-    """Return the memory of a contiguous array of this size, which the caller must keep alive."""
+    """Return a pointer to the data of a contiguous array of ``size_bytes``. The caller must keep the array alive."""
     cdef Py_buffer view
     try:
         PyObject_GetBuffer(array, &view, PyBUF_SIMPLE)
@@ -106,7 +109,7 @@ cdef class SmallScan:
     cdef bint newest
     cdef int loads
     cdef vector[int64_t] cutoff
-    """For an edge: by series, the timestamp beyond which enough rows have been found."""
+    """For first/last-row scans: the timestamp of each series beyond which no more rows are needed."""
     cdef vector[size_t] widths
     cdef object block
     cdef list present
@@ -210,7 +213,7 @@ cdef class SmallScan:
             self.add_run(position, start, stop, low, high)
 
     cdef add_run(self, int64_t position, int64_t start, int64_t stop, int64_t low, int64_t high):
-        """Add the rows of one series within inclusive timestamps, span by span from the end of the edge."""
+        """Add the rows of one series in an inclusive time range, newest first if only the last rows are needed."""
         cdef bint backwards = self.edge and self.newest
         cdef int64_t begin, end, first, behind, row, found = 0, previous = 0
         cdef int64_t* times

@@ -10,13 +10,13 @@
 
 namespace small_scan {
 
-// One field of consecutive rows. `values` is null if no row has the field, and `valid` is null if every row has it.
+// One field's values for consecutive rows. `values` is null if no row has the field; `valid` is null if all rows do.
 struct Cells {
     const char* values = nullptr;
     const uint8_t* valid = nullptr;
 };
 
-// Rows of one series in time order. `cells` is the index of the Cells of its first field.
+// Rows of one series in time order. `cells` is the index in Merger::cells of the slice's first field.
 struct Slice {
     int64_t position;
     const int64_t* times;
@@ -25,7 +25,7 @@ struct Slice {
     bool is_unique;
 };
 
-// A value that is not sorted into a block yet.
+// A value that has not been sorted into a block yet.
 struct Value {
     int64_t position;
     int64_t time;
@@ -52,8 +52,9 @@ public:
     int64_t* run_starts = nullptr;
     int64_t rows = 0, runs = 0;
 
-    // Writes the rows that have a value. If `edge` is not 0, a series keeps only so many of its oldest or `newest`.
-    // Returns false if a field has two values at one timestamp, because only their versions can decide.
+    // Writes the rows that have at least one value. If `edge` is nonzero, only that many rows are written per series:
+    // the newest rows if `newest` is set, and otherwise the oldest. Returns false if a field has two values at one
+    // timestamp, because resolving that conflict requires row versions.
     bool merge(int64_t edge, bool newest) {
         std::sort(slices.begin(), slices.end(), [](const Slice& a, const Slice& b) {
             return a.position != b.position ? a.position < b.position : a.times[0] < b.times[0];
@@ -109,7 +110,7 @@ private:
         return true;
     }
 
-    // Returns whether a row may have no value at all.
+    // Appends a slice to the output. Returns true if any of its rows may be null in every field.
     bool append(const Slice& slice) {
         bool has_gaps = true;
         std::memcpy(times + rows, slice.times, slice.rows * 8);
@@ -137,7 +138,7 @@ private:
         }
     }
 
-    // Rewrites the rows from `start` in time order, each timestamp once, without the rows that have no value.
+    // Sorts the rows from `start` by time, merges rows with equal timestamps, and drops rows that have no value.
     bool sort_and_merge(int64_t start, bool is_sorted) {
         const size_t count = size_t(rows - start), columns = fields.size();
         const std::vector<int64_t> old_times(times + start, times + rows);

@@ -445,7 +445,7 @@ class ShardState:
             found: list[_T] = []
             try:
                 for rows in shared:
-                    found.append(read(rows))  # noqa: PERF401 - its length tells which one failed
+                    found.append(read(rows))  # noqa: PERF401 - the length identifies the failed read
                 return shared, found
             except CorruptData as error:
                 self.quarantine_shared(shared[len(found)].file, error)
