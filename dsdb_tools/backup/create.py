@@ -326,7 +326,7 @@ class Backup:
             self._client.send("DELETE", resource, lease)
         except (ConnectionFailed, BadAnswer, RequestRefused) as error:
             self._report(
-                "cannot release the lease, so the owner keeps the files for another minute: "
+                "cannot release the lease, so the owner keeps the files until it expires: "
                 f"{error.message.splitlines()[0]}"
             )
 
