@@ -14,8 +14,10 @@ _RELEASE_FRACTION = 0.6
 FULL_FRACTION = 0.8
 """The index is full when the shards that are being written need this fraction of the limit."""
 _READ_FACTOR = 2
-"""Reads can load the index up to this multiple of the limit, so that a full shard can be read while another one is
-being written."""
+"""Queries may grow the index to this multiple of its limit.
+
+One full shard can then be read while another is written.
+"""
 _MEASUREMENT_AGE_S = 0.02
 
 
