@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""Adds the hashes of values to the sums of their rows, as ``dsdbd/model/digest.py`` does in Python."""
+"""The compiled version of ``add_hashes`` in ``dsdbd/model/digest.py``, which adds value hashes to row sums."""
 
 from libc.stdint cimport uint8_t, uint64_t
 

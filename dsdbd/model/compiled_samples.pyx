@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False
-"""Splits samples by shard, as ``Samples.divide`` does with NumPy, whose fixed cost dominates for an agent's body."""
+"""The compiled version of ``Samples.divide``, which avoids NumPy's fixed overhead when splitting small writes."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from libc.stdint cimport int32_t, int64_t, uint8_t
@@ -18,7 +18,7 @@ cdef object _INT64 = np.dtype(np.int64), _INT32 = np.dtype(np.int32), _BOOL = np
 
 
 def divide_samples(samples, const int64_t[:] part_of not None):
-    """Return the number and the samples of each part. ``part_of`` has a small, non-negative number for each sample."""
+    """Return (partition number, samples) pairs. ``part_of`` holds a small, non-negative number for each sample."""
     cdef const int32_t[:] key_of = samples.key_of, field_of = samples.field_of
     cdef const int64_t[:] times = samples.time_ns, words = samples.words
     cdef const uint8_t[:] begins = None if samples.begins is None else samples.begins.view(np.uint8)
@@ -61,9 +61,9 @@ def divide_samples(samples, const int64_t[:] part_of not None):
 
 
 cdef tuple _renumbered(list items, const int32_t[:] index_of, vector[int32_t]& members, vector[int32_t]& scratch):
-    """Return the items that some samples use, in their order, and the index of each sample's item among them.
+    """Return the items that the samples in ``members`` use, in order, and each sample's index into that list.
 
-    ``scratch`` has -1 for every item, before and after the call.
+    Every entry of ``scratch`` is -1, both before and after the call.
     """
     cdef vector[int32_t] used
     cdef int32_t index
@@ -106,7 +106,7 @@ cdef bytes _take_flags(const uint8_t[:] values, vector[int32_t]& members):
 cdef object _own_texts(
     texts, int64_t* words, const int32_t[:] field_of, vector[int32_t]& members, vector[uint8_t]& is_text
 ):
-    """Return the strings that some samples use, and replace their ``words`` with indexes into the result."""
+    """Return the strings that the given samples use, and replace their ``words`` with indices into the result."""
     cdef list used = []
     cdef size_t at
     for at in range(members.size()):

@@ -1,5 +1,5 @@
-// Reads a body of line protocol into columns. It accepts exactly the lines that grammar.py accepts, and gives the same
-// points; of the other lines it only says where they are, so that the grammar words every error.
+// Parses a line protocol body into columns. It accepts exactly the lines that grammar.py accepts and produces the same
+// points. For an invalid line it only reports the position, so that grammar.py supplies every error message.
 
 #pragma once
 
@@ -17,7 +17,7 @@ namespace line_protocol {
 
 enum Type : uint8_t { FLOAT, INTEGER, STRING, BOOLEAN, UNKNOWN };
 constexpr const char* TYPE_NAMES[] = {"float", "integer", "string", "boolean"};
-// A field has so many numbers: its own, and one for each type.
+// The number of consecutive IDs reserved for each field: one for the field itself and one for each type.
 constexpr uint32_t TYPES = UNKNOWN + 1;
 
 using FieldName = std::pair<const Measurement*, string_view>;
@@ -34,9 +34,9 @@ struct Limits {
 
 struct Part;
 
-// `written`: the name as the first line has it, with the equals sign; empty before. Values of another type than the
-// first one are in a field of their own, `of_type` of the first. The numbers of all these follow one another. `alone`:
-// the part whose only field it is.
+// `written` is the name as it appears in the first line, including the equals sign, and is empty until then. Values
+// whose type differs from the first value go into a separate field, found through `of_type`. These fields have
+// consecutive IDs. `alone` is the part that has only this field.
 struct Field {
     Measurement* measurement;
     string_view name, written;
@@ -46,11 +46,11 @@ struct Field {
     Field* of_type[UNKNOWN] = {};
     Part* alone = nullptr;
     bool is_time = name == "time";
-    // Among the fields of the samples, or the columns of a table.
+    // The index among the fields of the samples, or among the columns of a table.
     int32_t place = -1;
 };
 
-// `bits`: the number, or the length of the text when its escapes are resolved.
+// A parsed field value. `bits` holds the number, or the length of the unescaped string.
 struct Cell {
     Field* field;
     Type type;
@@ -58,29 +58,30 @@ struct Cell {
     string_view text;
 };
 
-// Rows of a measurement with the same fields: `width` of `part_fields` from `fields` on, in the order of their numbers.
-// `number`: among the parts.
+// The rows of a measurement that have the same fields. The fields are `width` entries of `part_fields`, starting at
+// index `fields` and sorted by ID. `number` is the index of the part.
 struct Part {
     Measurement* measurement;
     size_t number, fields, width;
     size_t rows = 0;
 };
 
-// `place`: among those with rows, -1 before the first one. `last`: the part of the last row.
+// `place` is the index among the measurements with rows, or -1 before the first row. `last` is the last row's part.
 struct Measurement {
     string_view name;
     int32_t place = -1, series = 0;
     Part* last = nullptr;
 };
 
-// `number`: among all series with rows, -1 before the first row. `place`: among the series of the measurement.
+// `number` is the index among all series with rows, or -1 before the first row. `place` is the index among the series
+// of the measurement.
 struct Series {
     Measurement* measurement;
     KnownSeries* known;
     int32_t number = -1, place = -1;
 };
 
-// Its values are the next ones of all, as many as its part has fields.
+// A parsed row. The values of all rows are stored consecutively, one for each field of the row's part.
 struct Row {
     Part* part;
     Series* series;
@@ -89,7 +90,7 @@ struct Row {
 
 enum Reason : uint8_t { SYNTAX, TAG_TIME, FIELD_TIME };
 
-// A line without a row.
+// A rejected line.
 struct RefusedLine {
     int64_t number;
     string_view line;
@@ -104,20 +105,20 @@ public:
         cache.epoch++;
     }
 
-    // Measurements and series that have rows, in the order of the first ones.
+    // The measurements and series that have rows, in order of first appearance.
     std::vector<Measurement*> measurements;
     std::vector<Series*> series;
     std::deque<Part> parts;
     std::vector<Field*> part_fields;
     std::vector<Row> rows;
-    // The bits of a number, or the number of a text, of which `text_ends` says where it ends in `texts`.
+    // For each value, the bits of a number or the index of a string. `text_ends` holds its end offset in `texts`.
     std::vector<uint64_t> words;
     std::vector<int32_t> text_ends;
     std::string texts;
-    // Lines that are not line protocol, and well-formed ones that are dropped; of both only the first.
+    // The first few invalid lines, and the first few well-formed lines that were dropped.
     std::vector<RefusedLine> errors, conflicts;
     int64_t error_count = 0, conflict_count = 0;
-    // With more parts, or fields in them, or sets of tag keys than allowed, reading has stopped.
+    // Returns true if parsing stopped because there were too many parts, fields or sets of tag keys.
     bool has_too_many_parts() const {
         return std::max(parts.size(), tag_sets_.size()) > limits_.parts ||
                std::max(part_fields.size(), tag_keys_) > limits_.columns;
@@ -145,11 +146,11 @@ public:
     }
 
 private:
-    // The newline that ends a line: not one behind a backslash or in a string.
+    // Returns the newline that terminates a line, skipping newlines that are escaped or inside a string.
     const char* line_end(const char* at) const {
         const char* const size = body_.data() + body_.size();
         bool in_fields = false, in_string = false;
-        int64_t open = 0;  // equals signs less commas: a quote begins a string only where a value begins
+        int64_t open = 0;  // equals signs minus commas: a quote only opens a string at the start of a value
         for (; at < size; at++) {
             if (*at == '\\') {
                 at += size - at > 2;
@@ -166,7 +167,7 @@ private:
         return size;
     }
 
-    // Returns false, and counts nothing, for a syntax error in a line whose end is not `is_final`.
+    // Parses one line. If `is_final` is false, a syntax error returns false without being recorded.
     bool read_line(int64_t number, const char* at, const char* end, bool is_final) {
         if (end[-1] == '\r' && --end == at) return true;
         RefusedLine refused{number, string_view(at, end - at)};
@@ -188,7 +189,7 @@ private:
         return true;
     }
 
-    // Reads the fields into `cells_`; null for a line that is not line protocol.
+    // Parses the fields into `cells_` and returns the series, or null if the line is invalid.
     Series* read_point(const char* at, const char* end, int64_t& time_ns) {
         const KnownSeries* const written = read_series(at, end);
         if (!written || !written->canonical) return nullptr;
@@ -200,7 +201,7 @@ private:
 
     // --- measurement and tags
 
-    // Returns the entry of the text before the first unescaped space; null without such a space.
+    // Returns the cache entry for the key before the first unescaped space, or null if there is no such space.
     KnownSeries* read_series(const char* at, const char* end) {
         KnownSeries* const likely = previous_ ? previous_->next : nullptr;
         if (likely && size_t(end - at) > likely->key.size() && at[likely->key.size()] == ' ' &&
@@ -241,7 +242,7 @@ private:
                 as_last_ = false;
                 cell.field = read_name(measurement, at, end);
             }
-            const size_t separators = 3;  // four less the equals sign
+            const size_t separators = 3;  // the 4-byte separator, minus the equals sign
             if (!cell.field || key_bytes + separators + (at - name) > limits_.key_bytes) return false;
             if (!read_value(at, end, cell)) return false;
             if (at == end || *at == ' ') break;
@@ -250,7 +251,7 @@ private:
         return true;
     }
 
-    // Null where there is no name.
+    // Parses a field name and returns its field, or null if the name is missing.
     Field* read_name(Measurement& measurement, const char*& at, const char* end) {
         const char* const start = at;
         while (at < end && *at != '=') {
@@ -333,7 +334,7 @@ private:
 
     // --- rows
 
-    // Finds the field of each cell by its type; false where there is none but the reserved one.
+    // Resolves each cell's field by its type. Returns false if the only field is the reserved name "time".
     bool choose_fields() {
         bool has_field = false;
         for (Cell& cell : cells_) {
@@ -380,7 +381,7 @@ private:
         for (const Cell& cell : cells_) words.push_back(cell.type == STRING ? add_text(cell) : cell.bits);
     }
 
-    // Returns the number of the text.
+    // Stores a string value and returns its index.
     uint64_t add_text(const Cell& cell) {
         if (cell.bits == cell.text.size())
             texts.append(cell.text);
@@ -390,7 +391,7 @@ private:
         return text_ends.size() - 1;
     }
 
-    // Sorts the cells by their fields; of a field given twice the later value counts.
+    // Sorts the cells by field and returns their part. If a field appears twice, the last value wins.
     Part& part_of_cells(Measurement& measurement) {
         if (cells_.size() > 1) sort_cells();
         Part*& part = cells_.size() == 1 ? cells_[0].field->alone : part_of_several();
@@ -433,17 +434,17 @@ private:
     std::deque<Field> fields_;
     std::unordered_map<FieldName, Field*, FieldNameHash> fields_by_name_;
     uint32_t next_number_ = 0;
-    // By the numbers of their fields, which are at least two.
+    // The parts that have at least two fields, keyed by their field IDs.
     std::unordered_map<std::string, Part*, Hash> parts_by_fields_;
     std::deque<Series> series_;
-    // Texts that are not in the body as they are here.
+    // Storage for strings that do not appear verbatim in the body.
     std::deque<std::string> owned_;
-    // Hashes of the different sets of tag keys, and how many keys are in them.
+    // The hashes of the distinct sets of tag keys, and the total number of keys in those sets.
     std::unordered_set<uint64_t> tag_sets_;
     size_t tag_keys_ = 0;
     uint64_t last_tag_keys_ = 0;
     std::vector<Cell> cells_;
-    // Whether the cells are those of the measurement's last part.
+    // True if the cells have the same fields as the measurement's last part.
     bool as_last_ = false;
 };
 

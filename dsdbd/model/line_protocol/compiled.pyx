@@ -1,5 +1,5 @@
 # cython: language_level=3
-"""The compiled reader: ``body_reader.hpp`` reads the text, this module makes arrays of what it found."""
+"""The compiled line protocol reader. ``body_reader.hpp`` parses the body, and this module builds the arrays."""
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from cpython.ref cimport Py_DECREF, Py_INCREF
@@ -95,9 +95,9 @@ _INT64, _INT32, _FLOAT64, _BOOL = map(np.dtype, (np.int64, np.int32, np.float64,
 _STRING = pa.string()
 cdef object _frombuffer = np.frombuffer, _new_tuple = tuple.__new__
 _BRIEF_BYTES = 64 << 10
-"""Up to this size reading takes less time than another thread may hold the interpreter lock, once it is released."""
+"""The largest body that is parsed without releasing the GIL. Reacquiring it could take longer than the parsing."""
 _KEYS_AT_ONCE = 10_000
-"""Then other threads may have the interpreter lock."""
+"""The number of keys to process before giving other threads a chance to acquire the GIL."""
 
 
 cdef Limits _limits():
@@ -153,11 +153,11 @@ _pool = _CachePool()
 
 
 def read_bodies(bodies, int64_t unit_ns, list rows):
-    """Read bodies as ``line_reader.read_bodies`` does."""
+    """Parse request bodies, with the same arguments and result as ``line_reader.read_bodies``."""
     cdef list idle = _pool.idle
     cdef _Cache cache = idle.pop() if idle else _Cache()
     cdef BodyReader* reader = new BodyReader(cache.series, unit_ns, LIMITS)
-    # The reader refers to the bytes of the bodies.
+    # The reader holds pointers into the bodies, so they must remain alive.
     bodies = list(bodies)
     try:
         _read(reader, bodies, rows)
@@ -235,7 +235,7 @@ cdef object _error(RefusedLine& refused, int64_t unit_ns):
 
 
 cdef object _samples(BodyReader* reader):
-    """All values as one table."""
+    """Return all parsed values as one ``Samples`` table."""
     cdef size_t number, count = reader.words.size()
     cdef Field* field
     key_of, field_of = _buffer(count * sizeof(int32_t)), _buffer(count * sizeof(int32_t))
@@ -327,7 +327,7 @@ cdef dict _fields(BodyReader* reader, Table* table, bytes words, bytes valid):
 
 
 cdef object _strings(BodyReader* reader, const int64_t* numbers, const bool* has_value, size_t rows):
-    """Return an Arrow array of the strings with these numbers. ``has_value`` is NULL if no row is null."""
+    """Return an Arrow array of the strings with the given indices. ``has_value`` is NULL if no row is null."""
     cdef size_t row, start
     cdef string content
     offsets, bits = _buffer((rows + 1) * sizeof(int32_t)), _buffer((rows + 7) // 8)
@@ -347,7 +347,7 @@ cdef object _strings(BodyReader* reader, const int64_t* numbers, const bool* has
 
 
 cdef inline int _let_others_run(size_t number) except -1:
-    """Let go of the interpreter lock now and then in a long loop."""
+    """Release the GIL periodically during a long loop."""
     if number % _KEYS_AT_ONCE == _KEYS_AT_ONCE - 1:
         with nogil:
             pass

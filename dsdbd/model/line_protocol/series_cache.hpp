@@ -1,4 +1,4 @@
-// The series of earlier bodies, so that each key is validated, sorted and copied only once.
+// A cache of the series in earlier request bodies, so that each key is validated, sorted and copied only once.
 //
 // An entry is a pure function of its key and says nothing about stored data, so deletes cannot make it stale.
 
@@ -16,7 +16,7 @@ namespace line_protocol {
 struct Measurement;
 struct Series;
 
-// `current` is valid while `epoch` is that of the cache, that is, during the read that set it.
+// `current` is only valid while `epoch` equals the cache's epoch, that is, during the read that set it.
 struct KnownMeasurement {
     string_view name;
     uint64_t epoch = 0;
@@ -24,13 +24,13 @@ struct KnownMeasurement {
 };
 
 struct KnownSeries {
-    // The text before the fields, as a line has it.
+    // The measurement and tags exactly as they appear in a line.
     string_view key;
     // The entry of the canonical key, which can be this entry. Null if the key is not valid.
     KnownSeries* canonical = nullptr;
     // The entry of the line that followed last time. Agents send their series in the same order every time.
     KnownSeries* next = nullptr;
-    // The remaining members are set only for a canonical key. `tag_keys`: a hash of the tag names.
+    // The remaining members are set only for a canonical key. `tag_keys` is a hash of the tag names.
     KnownMeasurement* measurement = nullptr;
     uint64_t tag_keys = 0, epoch = 0;
     Series* current = nullptr;
@@ -44,16 +44,16 @@ struct KnownSeries {
 class SeriesCache {
 public:
     std::deque<KnownSeries> entries;
-    // The number of the current read.
+    // The sequence number of the current read.
     uint64_t epoch = 0;
 
-    // Returns the memory of the cache, including the Python objects.
+    // Returns the memory used by the cache in bytes, including the Python objects.
     size_t size_bytes() const {
         return entries.size() * (sizeof(KnownSeries) + OBJECT_BYTES) + slots_.size() * sizeof(Slot) + 2 * text_bytes_ +
                measurements_.size() * MEASUREMENT_BYTES;
     }
 
-    // Returns the entry of a key that is not empty, and creates it if necessary.
+    // Returns the entry for a non-empty key, creating it if necessary.
     KnownSeries* find(string_view key) {
         bool is_new;
         KnownSeries* const entry = slot_of(key, is_new);

@@ -1,4 +1,4 @@
-// Measurement and tags in front of a line.
+// Parsing of the series key (measurement and tags) at the start of a line.
 
 #pragma once
 
@@ -10,23 +10,23 @@
 
 namespace line_protocol {
 
-// `name`: without escapes; `written_name`: as the line has it.
+// `name` is the unescaped tag key, and `written_name` is the key as it appears in the line.
 struct Tag {
     string_view name, written_name, value;
 };
 
-// The first comma, or the first of comma and equals sign, that no backslash precedes, or the end.
+// Returns the offset of the first unescaped comma or `other` character, or the end of the key.
 inline size_t delimiter(string_view key, size_t at, char other = ',') {
     while (at < key.size() && ((key[at] != ',' && key[at] != other) || key[at - 1] == '\\')) at++;
     return std::min(at, key.size());
 }
 
-// The text without escapes; `owned` gets it if it has any.
+// Returns the unescaped string. If it had any escapes, the result is stored in `owned`.
 inline string_view without_escapes(string_view text, string_view special, std::deque<std::string>& owned) {
     return text.find('\\') == text.npos ? text : owned.emplace_back(unescape(text, special));
 }
 
-// Returns where the name of the measurement ends; 0 for a key that is not line protocol.
+// Parses the tags and returns the end offset of the measurement name, or 0 if the key is invalid.
 inline size_t read_key(string_view key, std::vector<Tag>& tags, std::deque<std::string>& owned) {
     tags.clear();
     if (key[0] == ',' || key.find('\r') != key.npos) return 0;
@@ -45,7 +45,8 @@ inline size_t read_key(string_view key, std::vector<Tag>& tags, std::deque<std::
     return name_end;
 }
 
-// Sorts the tags by name; false if two have the same. `is_canonical`: whether the key is then as it was written.
+// Sorts the tags by name and returns false on a duplicate. `is_canonical` reports whether the key was already
+// canonical.
 inline bool sort_tags(std::vector<Tag>& tags, bool& is_canonical) {
     const auto by_name = [](const Tag& one, const Tag& other) { return one.name < other.name; };
     const auto same = [](const Tag& one, const Tag& other) { return one.name == other.name; };
@@ -56,7 +57,7 @@ inline bool sort_tags(std::vector<Tag>& tags, bool& is_canonical) {
     return std::adjacent_find(tags.begin(), tags.end(), same) == tags.end();
 }
 
-// `key` begins with the name of the measurement, which ends at `name_end`.
+// Builds the canonical key. `key` starts with the measurement name, which ends at `name_end`.
 inline std::string canonical_key(string_view key, size_t name_end, const std::vector<Tag>& tags) {
     std::string canonical;
     canonical.reserve(key.size() + tags.size());

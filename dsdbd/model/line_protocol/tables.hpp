@@ -1,4 +1,4 @@
-// Puts the rows of a body into arrays: one table of samples, or the columns of each measurement.
+// Writes the parsed rows into arrays: either one table of samples, or the columns of each measurement.
 
 #pragma once
 
@@ -6,8 +6,8 @@
 
 namespace line_protocol {
 
-// Each array has an entry for each value. `key_of`: number of the series; `field_of`: place of the field in the result;
-// `begins`: whether a row begins.
+// Each array has one entry per value. `key_of` receives the series index, `field_of` the index of the field in the
+// result, and `begins` whether the value starts a row.
 inline std::vector<Field*> write_samples(
     const BodyReader& reader, int32_t* key_of, int32_t* field_of, int64_t* times, bool* begins
 ) {
@@ -31,8 +31,8 @@ inline std::vector<Field*> write_samples(
 
 // A table with all rows of a measurement, or with the rows of one part if the whole table would be mostly empty.
 //
-// Its words start at `first_word`: the numbers of the rows in the measurement, their timestamps, then one column for each
-// field. `values` has the number of values in each column.
+// The table's words start at `first_word`: the row numbers within the measurement, the timestamps, and then one column
+// per field. `values` holds the number of values in each column.
 struct Table {
     Measurement* measurement;
     bool is_whole;
@@ -117,7 +117,7 @@ private:
     }
 
     const BodyReader& reader_;
-    // By the number of a part, and by the index in `part_fields`.
+    // Indexed by part number and by position in `part_fields`, respectively.
     std::vector<size_t> table_of_;
     std::vector<uint32_t> column_of_;
 };

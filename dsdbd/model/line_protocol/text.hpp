@@ -1,4 +1,4 @@
-// Texts and numbers of line protocol.
+// Helpers for the strings and numbers of line protocol.
 
 #pragma once
 
@@ -19,7 +19,7 @@ namespace line_protocol {
 
 using std::string_view;
 
-// Clients choose the texts, so the seed is secret: nobody can choose many that collide.
+// A string hash with a secret seed, so that clients cannot choose many strings that collide.
 struct Hash {
     size_t operator()(string_view text) const {
         static const uint64_t seed = uint64_t(std::random_device{}()) << 32 | std::random_device{}();
@@ -54,7 +54,7 @@ inline const char* skip_digits(const char* at, const char* end) {
     return at;
 }
 
-// Appends the text without each backslash that stands before one of `special`.
+// Appends `text`, removing each backslash that precedes a character in `special`.
 inline void append_unescaped(std::string& plain, string_view text, string_view special) {
     for (size_t at = 0; at < text.size(); at++) {
         if (text[at] == '\\' && at + 1 < text.size() && special.find(text[at + 1]) != special.npos) at++;
@@ -85,7 +85,7 @@ inline bool is_utf8(const char* at, const char* end) {
         if (first < 0x80) continue;
         const int more = first >= 0xF0 ? 3 : first >= 0xE0 ? 2 : 1;
         if (first < 0xC2 || first > 0xF4 || end - at < more) return false;
-        // No longer forms than needed, no surrogates, nothing above U+10FFFF.
+        // Reject overlong encodings, surrogates and code points above U+10FFFF.
         const unsigned second = static_cast<unsigned char>(*at);
         const unsigned least = first == 0xE0 ? 0xA0 : first == 0xF0 ? 0x90 : 0x80;
         const unsigned most = first == 0xED ? 0x9F : first == 0xF4 ? 0x8F : 0xBF;
@@ -96,12 +96,12 @@ inline bool is_utf8(const char* at, const char* end) {
     return true;
 }
 
-// Reads a number, infinite if it is too large, and returns where it ends; null if there is none. The text begins with a
-// digit or a point, or with a minus sign before these.
+// Parses a float and returns its end, or null if it is invalid. Overflow yields infinity. The input must start with a
+// digit or a decimal point, optionally preceded by a minus sign.
 inline const char* read_double(const char* at, const char* end, double& value) {
 #if defined(__cpp_lib_to_chars)
     const auto result = std::from_chars(at, end, value);
-    // Out of range is also what is so near to 0 that it counts as 0.
+    // from_chars also reports underflow to 0 as out of range.
     if (result.ec != std::errc::result_out_of_range) return result.ec == std::errc() ? result.ptr : nullptr;
 #endif
     static const locale_t plain = newlocale(LC_ALL_MASK, "C", nullptr);
@@ -112,7 +112,7 @@ inline const char* read_double(const char* at, const char* end, double& value) {
     return stop == number.c_str() ? nullptr : at + (stop - number.c_str());
 }
 
-// Reads digits, with or without a minus sign; false where there are none, or the number does not fit.
+// Parses an integer with an optional minus sign. Returns false if there are no digits or the value overflows.
 inline bool read_integer(const char* at, const char* end, int64_t& value) {
     const bool negative = at < end && *at == '-';
     at += negative;

@@ -4,7 +4,7 @@ from dsdbd.query.execution.scan import ScannedRows
 def aggregate(
     rows: ScannedRows, functions: list[str], columns: list[Column], interval_ns: int, offset_ns: int
 ) -> tuple[Int32s, Int64s, dict[str, Column]] | None:
-    """Return the groups, buckets and columns of the ``AggregateStates`` of at least one row.
+    """Aggregate one or more rows, and return the groups, buckets and columns of the ``AggregateStates``.
 
     Each function aggregates one of ``columns``, which have no NaN. Return None for an unsupported function or type,
     if a sum of integers overflows, or if most buckets are empty.
@@ -13,7 +13,7 @@ def aggregate(
 def lay_out(
     group: Int32s, bucket: Int64s, first_ns: int, interval_ns: int, steps: int
 ) -> tuple[Int64s, Int32s, Int64s] | None:
-    """Give each group that has a row ``steps`` buckets. Return the source row or -1, the group and the bucket of each.
+    """Lay out ``steps`` buckets per non-empty group, and return the source row (or -1), group and start of each.
 
     Return None if a row is not in one of these buckets.
     """

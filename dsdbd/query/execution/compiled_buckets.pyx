@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Aggregates rows into buckets, and lays out the buckets of ``fill()``. The NumPy code is the reference."""
+"""Compiled kernels for bucket aggregation and the ``fill()`` row layout. The NumPy code is the reference."""
 
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from libc.math cimport INFINITY
@@ -39,7 +39,7 @@ cdef object FLOAT = FieldType.FLOAT, INTEGER = FieldType.INTEGER
 
 
 cdef char* address(object array, int64_t size_bytes) except NULL:
-    """Return the memory of a contiguous array of this size, which the caller must keep alive."""
+    """Return the data pointer of a contiguous array of ``size_bytes`` bytes, which the caller must keep alive."""
     cdef Py_buffer view
     PyObject_GetBuffer(array, &view, PyBUF_SIMPLE)
     PyBuffer_Release(&view)
@@ -60,7 +60,7 @@ cdef bint reduce(
     State state, vector[Segment]& segments, const Number* values, const uint8_t* valid, const int64_t* times,
     Number* out, int64_t* out_times, int64_t cells,
 ) noexcept nogil:
-    """Compute one state of every cell. Return False if a sum of integers overflows."""
+    """Compute one aggregate state for every cell (group and bucket). Return False if an integer sum overflows."""
     cdef Segment segment
     cdef Number result, value
     cdef int64_t row, time = 0
@@ -104,7 +104,7 @@ cdef class Buckets:
     cdef int64_t* times
 
     cdef tuple divide(self, object rows, int64_t interval, int64_t offset):
-        """Split the runs into segments. Return the group, bucket and row count of each cell; None if they are sparse."""
+        """Split the runs into segments. Return each cell's group, bucket and row count, or None if cells are sparse."""
         self.time_ns, starts_array, groups_array = contiguous(rows.time_ns), contiguous(rows.run_starts), contiguous(rows.run_group)
         self.rows = len(self.time_ns)
         self.times = integers(self.time_ns, self.rows)

@@ -1,5 +1,5 @@
 # cython: language_level=3
-"""The search for the parameters of a forecast in C++ (``parameter_search.hpp``)."""
+"""Python bindings for the C++ Holt-Winters parameter search in ``parameter_search.hpp``."""
 
 from libcpp cimport bool as cbool
 from libcpp.pair cimport pair
@@ -17,7 +17,7 @@ cdef int STEPS_AT_ONCE = 64
 
 
 def minimise_error(list series, list start, double epsilon, int most_steps, check):
-    """Smallest error of a fit that is found near ``start``, and its parameters; ``check`` may raise to end the search."""
+    """Return the smallest fit error found near ``start`` and its parameters. ``check`` may raise to abort."""
     cdef vector[double] values = series
     cdef vector[double] point = start
     cdef Series* fitted = new Series(values.data(), values.size())

@@ -1,5 +1,6 @@
-// Finds the parameters of a forecast. The operations are those of holt_winters.py and nelder_mead.py in the same order,
-// because the search amplifies the last digit; so no two of them may be contracted into one (-ffp-contract=off).
+// The Holt-Winters parameter search. It performs the same operations in the same order as holt_winters.py and
+// nelder_mead.py, because the search amplifies rounding differences. The compiler must not fuse operations
+// (-ffp-contract=off).
 #pragma once
 
 #include <algorithm>
@@ -13,12 +14,12 @@ using Point = std::vector<double>;
 constexpr double INFINITE = std::numeric_limits<double>::infinity();
 constexpr size_t PARAMETERS_WITHOUT_SEASON = 6;
 
-// A series of values, NaN for an unknown one.
+// The observed values, with NaN for unknown values.
 class Series {
  public:
   Series(const double* values, size_t count) : values_(values, values + count), powers_(count), sums_(count) {}
 
-  // Sum of squared errors of a fit. Clamps the parameters and advances the season, in place.
+  // Returns the sum of squared errors of a fit. Clamps the parameters and updates the seasonal factors in place.
   double error(Point& parameters) {
     for (size_t place = 0; place < 4; ++place) {
       if (parameters[place] > 1) parameters[place] = 1;
@@ -30,7 +31,7 @@ class Series {
   }
 
  private:
-  // sums_[k] is phi, phi + phi, phi + phi + phi² and so on; powers are made by squaring.
+  // Fills sums_ with phi, phi + phi, phi + phi + phi² and so on. Powers are computed by repeated squaring.
   void sum_damping(double phi) {
     size_t count = values_.size() - 1;
     powers_[0] = 1;
@@ -83,7 +84,7 @@ class Series {
   std::vector<double> values_, powers_, sums_;
 };
 
-// The simplex method of Nelder and Mead, from one start.
+// A Nelder-Mead simplex search from one starting point.
 class Simplex {
  public:
   Simplex(Series& series, const Point& start) : series_(series), size_(start.size()), corners_(size_ + 1, start) {
@@ -95,7 +96,7 @@ class Simplex {
     for (Point& corner : corners_) values_.push_back(series_.error(corner));
   }
 
-  // One step; true when the values at the corners hardly differ.
+  // Performs one step, and returns true if the values at the vertices have converged.
   bool step(double epsilon) {
     move_worst();
     double mean = 0, spread = 0;
@@ -105,7 +106,7 @@ class Simplex {
     return std::sqrt(spread) < epsilon;
   }
 
-  // The best corner, and its value when it is evaluated once more, which may change it.
+  // Returns the best vertex and its re-evaluated value. The evaluation may modify the vertex.
   std::pair<double, Point> best() {
     Point corner = corners_[least()];
     Point found = corner;
@@ -141,7 +142,7 @@ class Simplex {
       if (further < value) replace(worst, moved, further);
       else replace(worst, reflected, value);
     }
-    // When all corners are alike the second worst is the worst too, and has moved by now.
+    // If all vertices have equal values, the second-worst vertex is also the worst and has already moved.
     if (value < values_[second]) return;
     bool outside = value < values_[worst];
     for (size_t place = 0; place < size_; ++place)
@@ -152,7 +153,7 @@ class Simplex {
     else shrink(low, worst, second);
   }
 
-  // Moves all corners half way to the best; only the two worst are evaluated again.
+  // Moves all vertices halfway toward the best vertex, and re-evaluates only the two worst.
   void shrink(size_t low, size_t worst, size_t second) {
     const Point best = corners_[low];
     for (size_t corner = 0; corner <= size_; ++corner)

@@ -1,7 +1,7 @@
 from typing import Any
 
 class RowWriter:
-    """Writes rows of some columns (``column_buffers.buffers_of``) as JSON arrays."""
+    """Writes the rows of columns from ``column_buffers.buffers_of`` as JSON arrays."""
 
     def __init__(self, columns: list[Any]) -> None: ...
     def write(
@@ -15,8 +15,8 @@ class RowWriter:
         most_bytes: int,
         separator: bytes = b",",
     ) -> tuple[bytes, int]:
-        """Return the text of the rows from ``start`` and the next row, which is ``stop`` unless the text is too long.
+        """Encode rows from ``start``. Return the JSON and the next row, which is ``stop`` unless the output is full.
 
-        ``starts``: int64, the first row of every series among ``size`` rows. ``heads``: the text before each series
-        that starts in the range. ``tail``: the text after a series.
+        ``starts`` (int64) holds the first row of every series among ``size`` rows. ``heads`` holds the JSON before each
+        series that starts in the range, and ``tail`` is the JSON after a series.
         """

@@ -1,5 +1,5 @@
 # cython: language_level=3
-"""Rows of an answer as JSON arrays, written in C++ (``row_writer.hpp``)."""
+"""Python bindings for the C++ writer in ``row_writer.hpp``, which encodes result rows as JSON arrays."""
 
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -38,11 +38,11 @@ _KINDS = {"float": FLOAT, "integer": INTEGER, "boolean": BOOLEAN, "string": TEXT
 
 
 cdef class RowWriter:
-    """Writes rows of some columns.
+    """Writes the rows of a set of columns as JSON arrays.
 
-    Each column is (kind, values, valid, offsets, texts, distinct, unit_ns): contiguous buffers or None. ``values`` are
-    float64, int64, bool, or for strings the int32 codes of their texts, None where row i has text i. ``offsets`` and
-    ``texts`` are those of an Arrow string array with ``distinct`` entries.
+    Each column is (kind, values, valid, offsets, texts, distinct, unit_ns), with contiguous buffers or None. ``values``
+    is float64, int64 or bool. For strings it holds int32 dictionary codes, or is None if row i has string i.
+    ``offsets`` and ``texts`` are the buffers of an Arrow string array with ``distinct`` entries.
     """
 
     cdef vector[Column] columns
@@ -63,13 +63,13 @@ cdef class RowWriter:
             self.columns.push_back(column)
 
     cdef const void* address(self, object data) except? NULL:
-        """Where the bytes of an object are, which is kept as long as this one."""
+        """Return a pointer to the buffer of ``data``, which is kept alive for the lifetime of this writer."""
         cdef Py_buffer view
         if data is None:
             return NULL
         PyObject_GetBuffer(data, &view, PyBUF_SIMPLE)
         cdef const void* found = view.buf
-        # Arrays do not move, and this object keeps them.
+        # The buffer does not move, and this writer holds a reference to it.
         PyBuffer_Release(&view)
         self.held.append(data)
         return found

@@ -1,4 +1,4 @@
-// Writes rows of an answer as JSON arrays, with the digits and escapes of Go's encoding/json.
+// Writes result rows as JSON arrays, with the same number formatting and escapes as Go's encoding/json.
 
 #pragma once
 
@@ -21,7 +21,7 @@ inline void write_integer(std::string& out, int64_t value) {
     out.append(digits, std::to_chars(digits, digits + sizeof digits, value).ptr - digits);
 }
 
-// The shortest digits that give the same number; without an exponent from 1e-6 to below 1e21.
+// Writes the shortest decimal that round-trips. Magnitudes in [1e-6, 1e21) are written without an exponent.
 inline void write_float(std::string& out, double value) {
     if (!std::isfinite(value)) {
         out += "null";
@@ -89,7 +89,7 @@ inline void write_text(std::string& out, std::string_view text) {
 
 inline void write_two(char* at, int value) { at[0] = char('0' + value / 10), at[1] = char('0' + value % 10); }
 
-// RFC3339 in UTC, with as many digits of the fraction as are not trailing zeros.
+// Writes timestamps as RFC 3339 in UTC, without trailing zeros in the fraction.
 class TimeWriter {
 public:
     void write(std::string& out, int64_t time_ns) {
@@ -136,13 +136,13 @@ constexpr int64_t MOST_CELLS = 1 << 16;
 
 struct Column {
     Kind kind;
-    const void* values = nullptr;     // doubles, int64, bytes, or for texts their codes: int32, null without any
+    const void* values = nullptr;     // doubles, int64, bytes, or int32 string codes (null if not dictionary-encoded)
     const uint8_t* valid = nullptr;   // null when every row has a value
-    const int32_t* offsets = nullptr; // of texts
+    const int32_t* offsets = nullptr; // string offsets into `texts`
     const char* texts = nullptr;
-    int64_t distinct = 0;             // number of texts with codes
-    int64_t unit_ns = 0;              // of times; 0 for RFC3339
-    std::vector<std::string> cells{}; // of texts with codes, made once
+    int64_t distinct = 0;             // dictionary size
+    int64_t unit_ns = 0;              // timestamp unit; 0 for RFC 3339
+    std::vector<std::string> cells{}; // cached JSON for each dictionary entry
 
     void write(std::string& out, int64_t row, TimeWriter& times) {
         if (valid && !valid[row]) {
@@ -178,17 +178,17 @@ private:
     }
 };
 
-// The series of `rows` rows. `heads` has the text before each series that starts in the rows to write.
+// The series boundaries within `rows` rows. `heads` holds the JSON before each series that starts in the written range.
 struct Series {
     const int64_t* starts = nullptr;
     int64_t count = 0, rows = 0;
     std::vector<std::string> heads;
     std::string tail;
-    // Between the rows of a series.
+    // The separator between the rows of a series.
     char separator = ',';
 };
 
-// Appends the rows from `start` until `stop`, or until there are `most_bytes`. Returns the next row.
+// Appends the rows from `start` to `stop`, or until the output reaches `most_bytes`. Returns the next row.
 inline int64_t write_rows(std::string& out, std::vector<Column>& columns, const Series& series, int64_t start,
                           int64_t stop, size_t most_bytes) {
     TimeWriter times;
