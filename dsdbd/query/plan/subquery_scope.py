@@ -55,7 +55,7 @@ class OuterScope(msgspec.Struct, frozen=True):
         return OuterScope(ranges, plan.interval_ns, plan.offset_ns, tuple(sorted(tags)), plan.ascending)
 
     def cut(self, parts: Sequence[ConditionInTime]) -> list[ConditionInTime]:
-        """The parts of a subquery's WHERE within the inherited ranges; at least one, which may be empty."""
+        """Intersect a subquery's time ranges with the inherited ranges. If none overlap, return one empty range."""
         cut = [
             (condition, max(low, outer_low), min(high, outer_high))
             for condition, low, high in parts
