@@ -74,11 +74,11 @@ def read_bodies(bodies: Sequence[tuple[bytes, int]], unit_ns: int, rows: list[in
 
 
 def numbered_lines(body: bytes) -> Iterator[tuple[int, bytes]]:
-    r"""Yield (line number, line) pairs without terminators or leading whitespace, skipping blanks and comments.
+    r"""Yield (line number, line) pairs, skipping empty lines and comments.
 
-    A line ends at a newline that is neither inside a string nor escaped by a backslash. A single ``\r`` before the
-    newline is part of the terminator. Comments are recognised first, so a quote in a comment does not affect later
-    lines.
+    Lines are returned without their terminator or leading whitespace. A line ends at a newline that is neither inside a
+    string nor escaped by a backslash. A single ``\r`` before the newline is part of the terminator. Comments are
+    recognised first, so a quote in a comment does not affect later lines.
     """
     at, number = 0, 1
     while at < len(body):

@@ -285,7 +285,7 @@ def _powers(base: float, count: int) -> list[float]:
         return _vector_powers(base, count)
     numbers = [1.0]
     while len(numbers) <= count:
-        # Exponents with one more bit than the previous ones; the power of the highest bit is multiplied last.
+        # Extend to exponents that are one bit longer. The power for the highest bit is multiplied in last.
         numbers += [number * base for number in numbers[: count + 1 - len(numbers)]]
         base *= base
     del numbers[0]

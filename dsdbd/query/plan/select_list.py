@@ -1,4 +1,4 @@
-"""Expands wildcards and patterns in the select list and in GROUP BY, and names the columns."""
+"""Wildcard and regex expansion for the select list and GROUP BY, and the naming of result columns."""
 
 from __future__ import annotations
 
