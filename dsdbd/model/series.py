@@ -53,9 +53,9 @@ def parse_key(key: bytes) -> Series:
                 name, value = _EQUALS.split(pair, maxsplit=1)
                 tags.append((_unescape_tag(name), _unescape_tag(value)))
     except ValueError as error:
-        raise CorruptData(f"{key[:200]!r} is not the key of a series: {error}") from error
+        raise CorruptData(f"{key[:200]!r} is not a valid series key: {error}") from error
     if not all(name and value for name, value in tags):
-        raise CorruptData(f"{key[:200]!r} is not the key of a series: a tag lacks its name or value")
+        raise CorruptData(f"{key[:200]!r} is not a valid series key: a tag has an empty name or value")
     return Series(measurement, tuple(tags))
 
 
