@@ -124,7 +124,7 @@ def test_every_health_check_is_explained() -> None:
     source = "\n".join(path.read_text(encoding="utf-8") for path in (REPOSITORY / "dsdbd").rglob("*.py"))
     names = set(re.findall(r'\b(?:Check|register_warnings)\(\s*"([a-z]+)"', source))
     assert len(names) > 10
-    assert named(first_cells(part(page("docs/guides/troubleshoot.md"), "What a check means"))) == names
+    assert named(first_cells(part(page("docs/guides/troubleshoot.md"), "Health checks"))) == names
 
 
 def test_the_drawing_of_the_packages_matches_the_import_contract() -> None:
@@ -205,7 +205,7 @@ def program_texts() -> str:
     ("path", "title"),
     [
         ("reference/log.md", "Normal events"),
-        ("guides/troubleshoot.md", "What it says"),
+        ("guides/troubleshoot.md", "Startup errors"),
         ("guides/upgrade.md", "Log events"),
     ],
 )
