@@ -40,7 +40,7 @@ class PendingTakeover(msgspec.Struct):
 
 
 class PendingTakeovers:
-    """This node's pending shard takeovers, by shard ID. Must be used on the event loop, except where noted."""
+    """The pending shard takeovers of a node, by shard ID. Must be used on the event loop, except where noted."""
 
     def __init__(self, node: LocalNode) -> None:
         self._node = node

@@ -1,10 +1,11 @@
-"""Background work that no client asks for: retention, continuous queries, new replicas, subscriptions, figures.
+"""Background services: retention, continuous queries, re-replication, subscriptions and self-monitoring.
 
-Most are a ``LeaderJob``: all meta nodes run the timer, and the leader acts, with metadata as new as any. What is due is
-a pure function of the metadata and the time: ``shard_groups`` for retention and precreation, ``replica_counts`` for the
-replication factor, and ``continuous_query_schedule.due_run`` for the runs of continuous queries. How far a continuous
-query has come is written to the metadata after the run: a crash repeats a run and never skips one.
+Most services are a ``LeaderJob``: every meta node runs the timer, but only the leader acts, using up-to-date metadata.
+The work that is due is a pure function of the metadata and the time: ``shard_groups`` for retention and precreation,
+``replica_counts`` for the replication factor, and ``continuous_query_schedule.due_run`` for continuous queries. A
+continuous query's progress is written to the metadata after each run, so a crash can repeat a run but never skips one.
 
-Subscriptions run on every node: each coordinator forwards the points it has stored through one bounded queue for each
-destination, which drops the oldest. So does ``monitor``, by which each node stores its own figures in ``_internal``.
+Subscriptions run on every node. Each coordinator forwards the points it has stored through a bounded queue per
+destination, which drops the oldest writes when it is full. ``monitor`` also runs on every node, and stores the node's
+metrics in ``_internal``.
 """

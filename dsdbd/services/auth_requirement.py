@@ -1,4 +1,4 @@
-"""Declares to the cluster whether this node's configuration requires a login, and warns of users without a password."""
+"""Publishes this node's ``auth-enabled`` setting to the cluster, and warns about users with empty passwords."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _PERIOD_S = 2.0
 
 
 async def watch_authentication(node: LocalNode) -> None:
-    """Keep the declaration current, and warn of empty passwords; runs until cancelled."""
+    """Keep the published ``auth-enabled`` setting current and warn about empty passwords, until cancelled."""
     is_told = False
     checked: set[str] = set()
     while True:
@@ -36,7 +36,7 @@ async def watch_authentication(node: LocalNode) -> None:
 
 
 async def _declare(node: LocalNode, *, enabled: bool) -> None:
-    """Declare the setting, where the metadata have another value or do not follow from it yet."""
+    """Publish this node's ``auth-enabled`` setting, unless the metadata already reflects it."""
     state = node.metadata.state
     if state.feature_level < 1 or is_declared(state, node.uuid, enabled=enabled):
         return
@@ -47,7 +47,7 @@ async def _declare(node: LocalNode, *, enabled: bool) -> None:
 
 
 async def _warn_of_empty_password(node: LocalNode, checked: set[str]) -> None:
-    """Check one more password of the first release, which accepted empty ones; a check costs 50 ms."""
+    """Check one unchecked hash from the first release for an empty password. Each check takes about 50 ms."""
     users = node.metadata.state.users.values()
     user = next((user for user in users if user.hash not in checked and may_be_empty(user.hash)), None)
     if user is None or not login_required(node):

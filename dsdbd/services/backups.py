@@ -1,8 +1,8 @@
-"""Takes the backups of ``[backup]``: at one node at a time, by the program that `dsdb backup` is.
+"""Takes the scheduled backups configured in ``[backup]``, by running `dsdb backup` on one node at a time.
 
-Every node with a destination looks whether a backup is due (``meta/state/backups.py``). The metadata accept the begin
-of one of them only, and keep how it ended, so that neither a new leader nor a restart repeats or forgets a backup. The
-program runs as a process of its own: with low priority, and with memory that is free again at its end.
+Every node with a destination checks whether a backup is due (``meta/state/backups.py``). The metadata allows only one
+node to start the backup and records the outcome, so a leader change or restart neither repeats nor skips a backup. The
+command runs as a separate low-priority process, whose memory is released when it exits.
 """
 
 from __future__ import annotations
@@ -39,13 +39,13 @@ _PERIOD_S = 2.0
 _BARRIER_TIMEOUT_S = 5.0
 _END_S = 3.0
 _REPORT_BYTES = 8192
-"""End of the program's report that is kept."""
+"""The number of trailing bytes of the backup command's error output that are retained."""
 _MAX_PROBLEM_CHARACTERS = 500
 _STAMP = re.compile(r"^\d{4}/\d\d/\d\d \d\d:\d\d:\d\d ")
 
 
 class Backups:
-    """The timer of a node; ``open_api`` opens a socket at which the program needs no login."""
+    """A node's backup scheduler. ``open_api`` opens a socket that the backup command can use without credentials."""
 
     def __init__(
         self, node: LocalNode, detector: FailureDetector, open_api: Callable[[], AbstractAsyncContextManager[Path]]
@@ -58,7 +58,7 @@ class Backups:
         self._shown = str(parse_bucket(destination)) if is_bucket(destination) else destination
 
     async def run(self) -> None:
-        """Begin each backup that is due here; runs until cancelled."""
+        """Start each backup that is due on this node, until cancelled."""
         while True:
             await asyncio.sleep(until_beat_s(_PERIOD_S))
             try:
@@ -89,18 +89,18 @@ class Backups:
         return may_begin(last, candidate, now_ns, is_away=is_away)
 
     async def _back_up(self) -> None:
-        """Note the begin, take a backup, note its end. Raises DSDBError where the metadata cannot change."""
+        """Take a backup and record its start and end. Raises DSDBError if the metadata cannot be changed."""
         last, shown = self._node.metadata.state.backup, self._shown
         good_ns, read_ns = (0, 0) if last is None or last.destination != shown else (last.good_ns, last.read_ns)
         now_ns, interval_ns = self._node.clock.now_ns(), int(self._settings.interval_s * 1e9)
         is_quick = bool(self._settings.quick_interval_s) and now_ns < read_ns + interval_ns
-        # What was wrong with the last one stays known until one is good.
+        # The previous backup's error continues to be reported until a backup succeeds.
         problem = last.problem if last is not None and last.node == self._node.uuid else ""
         begun = BackupRun(self._node.uuid, shown, interval_ns, now_ns, 0, problem, good_ns, read_ns)
         try:
             await self._node.metadata.propose(RecordBackup(begun, 0 if last is None else last.begun_ns))
         except MetaRefused:
-            return  # another node was faster
+            return  # another node started the backup first
         log.info("backup begun", destination=shown)
         problem = await self._run_program(good_ns, is_quick=is_quick)
         ended = replace(begun, ended_ns=self._node.clock.now_ns(), problem=problem)
@@ -110,7 +110,7 @@ class Backups:
             try:
                 await self._node.metadata.propose(RecordBackup(ended, begun.begun_ns))
             except MetaRefused:
-                return  # it took so long that another node has begun one
+                return  # the backup took so long that another node has started a new one
             except DSDBError as error:
                 log.warning("end of the backup not noted yet", reason=error.message)
                 await asyncio.sleep(_PERIOD_S)
@@ -118,7 +118,7 @@ class Backups:
                 return
 
     async def _run_program(self, good_ns: int, *, is_quick: bool) -> str:
-        """Run `dsdb backup`; returns why it failed, or nothing."""
+        """Run `dsdb backup`, and return an error message, or an empty string on success."""
         settings = self._settings
         try:
             if not is_bucket(settings.destination):
@@ -145,14 +145,14 @@ class Backups:
 
 
 def _require_directory(path: Path) -> None:
-    """Raise StartError where the destination is missing, or belongs on a disk that is not mounted."""
+    """Raise StartError if the destination directory does not exist or its disk is not mounted."""
     refuse_unmounted([path])
     if not path.is_dir():
         raise StartError(f"there is no directory {path}: mount its disk, or make it")
 
 
 async def _run(words: list[str]) -> tuple[int, str]:
-    """The exit code of a program and the end of what it reports; it ends when this is cancelled."""
+    """Run a command, and return its exit status and the end of its stderr. Cancellation terminates the command."""
     process = await asyncio.create_subprocess_exec(
         *words,
         env=module_environment(),
@@ -170,13 +170,13 @@ async def _run(words: list[str]) -> tuple[int, str]:
         if process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
                 process.terminate()
-            # It removes what it has copied; where that takes longer, it goes on alone.
+            # The process removes its partial backup. If that takes too long, it finishes unattended.
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_END_S):
                     await process.wait()
 
 
 def _summary(report: str) -> str:
-    """The line that says how much was copied and verified."""
+    """Return the line of a backup report that states how much was copied and verified."""
     lines = (_STAMP.sub("", line) for line in reversed(report.splitlines()))
     return next((line for line in lines if line.startswith("verified ")), "")

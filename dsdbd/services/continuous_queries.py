@@ -1,6 +1,6 @@
-"""Runs the continuous queries that are due, once per cluster: on the node that leads the metadata.
+"""Runs continuous queries on the Raft leader, so that each run happens once per cluster.
 
-``continuous_query_schedule.due_run`` decides whether a query is due, and for which times.
+``continuous_query_schedule.due_run`` decides whether a query is due, and for which time range.
 """
 
 from __future__ import annotations
@@ -46,14 +46,14 @@ if TYPE_CHECKING:
 log = structlog.get_logger("continuous-queries")
 _RECORD_INTERVAL_S = 1.0
 _MAX_RECORDED_RUNS = 200
-"""Runs in one metadata command, so that it stays small."""
+"""The maximum number of runs recorded in one metadata command, which keeps the command small."""
 _BACKOFF = Backoff(1.0, 60.0)
 
 
 class DueQuery(NamedTuple):
-    """A continuous query with the run that is due.
+    """A continuous query and its next run, which is due.
 
-    ``is_far_from_last_run``: as the function of ``continuous_query_schedule`` says.
+    ``is_far_from_last_run`` is the result of ``continuous_query_schedule.is_far_from_last_run``.
     """
 
     database: str
@@ -70,11 +70,12 @@ class _Failures(NamedTuple):
 
 
 class ContinuousQueries(LeaderJob):
-    """``[continuous_queries]``: runs one query after the other, database by database in order of creation.
+    """The ``[continuous_queries]`` job, which runs queries sequentially, by database and in order of creation.
 
-    So a query that reads the results of an earlier one finds the new points. The end of the last run is stored in the
-    metadata after the run: a crash in between repeats the run, which writes the same points again. Where nodes are out
-    of reach a run is repeated too; any other failure is logged, counted, and the query goes on with its next run.
+    A query that reads the results of an earlier query therefore sees the new points. The time of the last run is stored
+    in the metadata afterwards, so a crash in between repeats the run, which rewrites the same points. A run is also
+    retried if nodes are unreachable. Any other failure is logged and counted, and the query continues with its next
+    run.
     """
 
     name = "cq"
@@ -97,14 +98,15 @@ class ContinuousQueries(LeaderJob):
         self._waits = False
 
     def has_work(self) -> bool:
-        """Whether a query is due, by the metadata and the clock of this node."""
+        """Return True if a continuous query is due according to the local metadata and clock."""
         return next(self._due(self._node.clock.now_ns()), None) is not None
 
     async def run_once(self) -> None:
-        """Run the queries that are due, and record the runs every second, at the latest at the end.
+        """Run the queries that are due, and record the completed runs every second and at the end.
 
-        A run for wrong times would overwrite the results of an earlier one whose points have expired since, and leave
-        out the right times. So a time that is far from the last run has to stand for a while first.
+        A run based on a wrong clock could overwrite earlier results whose source points have expired, and would skip
+        the correct time range. If the current time is far from a query's last run, the clock must therefore be stable
+        for a while first.
         """
         now_ns = self.agreed_now_ns(certain=True)
         finished: list[ContinuousQueryRun] = []
@@ -125,7 +127,7 @@ class ContinuousQueries(LeaderJob):
         self._failures = {key: failure for key, failure in self._failures.items() if key in existing}
 
     def _without_clock_jumps(self, found: list[DueQuery], now_ns: int) -> list[DueQuery]:
-        """Without the queries whose last run is far from the time, until the clock has been steady for ten minutes."""
+        """Filter out queries whose last run is far from now, until the clock has been stable for ten minutes."""
         stands = self._stable_clock.look(now_ns, elapsed_s()) >= STANDS_S
         left = [due for due in found if stands or not due.is_far_from_last_run]
         waits = len(left) < len(found)
@@ -150,7 +152,7 @@ class ContinuousQueries(LeaderJob):
                 yield database.name, query
 
     def _due(self, now_ns: int) -> Iterator[DueQuery]:
-        """The queries that are due, without those that pause after a failure."""
+        """Yield the queries that are due, except those that are backing off after a failure."""
         now_s = self._node.clock.monotonic_s()
         for database, query in self._queries():
             statement = _statement(query.query)
@@ -164,7 +166,7 @@ class ContinuousQueries(LeaderJob):
                 yield DueQuery(database, query.name, query.query, statement, run, odd)
 
     async def _run_query(self, due: DueQuery) -> bool:
-        """Run one query; False when it is to be run again for the same times."""
+        """Run one query, and return False if the same time range must be retried."""
         if due.run.start_ns >= due.run.end_ns:
             return True
         key, clock = (due.database, due.name), self._node.clock
@@ -173,7 +175,7 @@ class ContinuousQueries(LeaderJob):
             written = await self._select_into(due)
         except DSDBError as error:
             return self._note_failure(due, error.message, again=error.http_status >= 500)
-        except Exception as error:  # one query must neither end the daemon nor stop the others
+        except Exception as error:  # one query must not stop the daemon or the other queries
             log.exception("internal error in a continuous query", **_log_fields(due))
             return self._note_failure(due, type(error).__name__, again=False)
         took_s = clock.monotonic_s() - begun_s
@@ -186,7 +188,7 @@ class ContinuousQueries(LeaderJob):
         return True
 
     def _note_failure(self, due: DueQuery, reason: str, *, again: bool) -> bool:
-        """Count and log a failure; True when the query goes on with its next run."""
+        """Count and log a failed run, and return True if the query should proceed to its next run."""
         key = (due.database, due.name)
         self.counters["queryFail"] += 1
         log.warning("continuous query failed", **_log_fields(due), reason=reason, again=again)
@@ -198,7 +200,7 @@ class ContinuousQueries(LeaderJob):
         return not again
 
     async def _select_into(self, due: DueQuery) -> int:
-        """The number of points that a run wrote. Raises DSDBError."""
+        """Execute one run, and return the number of points written. Raises DSDBError."""
         node, queries, cancelled = self._node, self._running, Cancellation()
         now_ns = node.clock.now_ns()
         select = select_for_run(due.statement.source, due.run, now_ns)
@@ -222,7 +224,7 @@ class ContinuousQueries(LeaderJob):
         return written
 
     async def _write_stats(self, due: DueQuery, written: int, took_s: float) -> None:
-        """Write a point with the statistics of a run; an error here is no failure of the query."""
+        """Write a point with the statistics of a run. An error is logged and does not fail the query."""
         values = {
             "durationNs": round(took_s * 1e9),
             "pointsWrittenOK": written,
@@ -238,7 +240,7 @@ class ContinuousQueries(LeaderJob):
 
 @lru_cache(maxsize=1024)
 def _statement(text: str) -> ast.CreateContinuousQuery | None:
-    """The statement of a stored text; None, with a log event, for a text that this version cannot run."""
+    """Parse a stored continuous query. Logs a warning and returns None if this version cannot run it."""
     try:
         found = parse_query(text)
         schedule_of(found, 0)
@@ -249,6 +251,6 @@ def _statement(text: str) -> ast.CreateContinuousQuery | None:
 
 
 def _log_fields(due: DueQuery) -> dict[str, object]:
-    """The keys of a run in log events."""
+    """Return the log fields that identify a run."""
     start, end = time_text(due.run.start_ns), time_text(due.run.end_ns)
     return {"database": due.database, "name": due.name, "start": start, "end": end}

@@ -1,8 +1,9 @@
-"""Decides when a continuous query is due and which times the run selects. Pure.
+"""Decides when a continuous query is due and which time range it selects. Performs no I/O.
 
-The arithmetic is that of InfluxDB 1.x, with two additions. The end of the last run is in the metadata, so that the next
-leader goes on from there; and a run never begins later than the one before ended, whatever EVERY and FOR are: in 1.x
-some windows keep the result of an early run when EVERY is no divisor or multiple of the interval.
+The calculation follows InfluxDB 1.x, with two additions. First, the time of the last run is stored in the metadata, so
+a new leader continues from there. Second, a run never starts later than the previous run ended, regardless of EVERY and
+FOR. In InfluxDB 1.x, some windows keep an incomplete result if EVERY is neither a divisor nor a multiple of the
+interval.
 """
 
 from __future__ import annotations
@@ -23,13 +24,13 @@ from dsdbd.query.plan.validation import group_by_time
 from dsdbd.query.time_zones import zone_offsets
 
 Zone = Callable[[int], int]
-"""Function for the offset (ns) from a UTC time (ns) to local time."""
+"""A function that returns a time zone's UTC offset at a given UTC time, both in nanoseconds."""
 
 
 class Schedule(msgspec.Struct, frozen=True):
-    """A continuous query's GROUP BY time and RESAMPLE in nanoseconds.
+    """The GROUP BY time and RESAMPLE settings of a continuous query, in nanoseconds.
 
-    ``every_ns`` and ``for_ns`` are 0 where not given; ``zone`` is the name given to ``tz()``, empty for UTC.
+    ``every_ns`` and ``for_ns`` are 0 if omitted. ``zone`` is the argument of ``tz()``, or empty for UTC.
     """
 
     interval_ns: int
@@ -40,12 +41,12 @@ class Schedule(msgspec.Struct, frozen=True):
 
     @property
     def run_interval_ns(self) -> int:
-        """Time between two runs."""
+        """The interval between consecutive runs."""
         return self.every_ns or self.interval_ns
 
     @property
     def lookback_ns(self) -> int:
-        """The length of time before a run that it selects."""
+        """The length of the time range that each run selects."""
         return self.for_ns or max(self.interval_ns, self.run_interval_ns)
 
 
@@ -54,9 +55,9 @@ _LONGEST_AWAY_NS = 366 * 24 * 3600 * 10**9
 
 
 class Run(NamedTuple):
-    """A run that is due: it selects the times ``start_ns`` <= t < ``end_ns``, and ``last_run_ns`` is recorded after it.
+    """A due run, which selects ``start_ns`` <= time < ``end_ns`` and then records ``last_run_ns``.
 
-    Where ``start_ns`` is not before ``end_ns`` there is nothing to select, and only ``last_run_ns`` is to be recorded.
+    If the time range is empty, the run only records ``last_run_ns``.
     """
 
     start_ns: int
@@ -65,11 +66,11 @@ class Run(NamedTuple):
 
 
 def due_run(schedule: Schedule, last_run_ns: int | None, now_ns: int) -> Run | None:
-    """The run that is due; None while there is none.
+    """Return the run that is due, or None if no run is due.
 
-    ``last_run_ns`` None means that the query never ran. After a long downtime it catches up in steps of at most
-    MAX_CONTINUOUS_QUERY_WINDOWS windows, each as if it were that time. A last run that lies more than a run interval
-    ahead, or more than a year back, was recorded by a wrong clock, and counts as none.
+    ``last_run_ns`` is None if the query has never run. After a long outage, the query catches up in steps of at most
+    MAX_CONTINUOUS_QUERY_WINDOWS windows. A last run that is more than one run interval in the future, or more than a
+    year in the past, is attributed to a wrong clock and ignored.
     """
     zone = _zone(schedule.zone)
     run_interval_ns, interval_ns, offset_ns = schedule.run_interval_ns, schedule.interval_ns, schedule.offset_ns
@@ -86,20 +87,20 @@ def due_run(schedule: Schedule, last_run_ns: int | None, now_ns: int) -> Run | N
     start_ns = _window(next_ns + interval_ns - schedule.lookback_ns - 1, interval_ns, offset_ns, zone)
     if last_run_ns is not None:
         start_ns = min(start_ns, _window(last_run_ns, interval_ns, offset_ns, zone))
-    # Where runs are more frequent than windows, the window that is not over yet is selected as well.
+    # If runs are more frequent than windows, the current, incomplete window is also selected.
     end_ns = _window(now_ns + interval_ns - min(run_interval_ns, interval_ns), interval_ns, offset_ns, zone)
     return Run(start_ns, end_ns, _window(now_ns, run_interval_ns, offset_ns, zone))
 
 
 def is_far_from_last_run(schedule: Schedule, last_run_ns: int | None, now_ns: int) -> bool:
-    """Whether the time is far from the last run: no node ran queries for a while, or a clock is or was wrong."""
+    """Return True if the current time is far from the last run, which indicates an outage or a wrong clock."""
     return last_run_ns is not None and abs(now_ns - last_run_ns) > schedule.run_interval_ns + _FAR_NS
 
 
 def schedule_of(statement: ast.CreateContinuousQuery, now_ns: int) -> Schedule | None:
-    """The schedule of a continuous query; None for one without GROUP BY time, which is never run.
+    """Return the schedule of a continuous query, or None if it has no GROUP BY time and therefore never runs.
 
-    ``now_ns`` is what ``now()`` means as the offset of GROUP BY time. Raises RequestError.
+    ``now_ns`` is the value of ``now()`` in the GROUP BY time offset. Raises RequestError.
     """
     select = statement.source
     interval_ns, offset_ns = group_by_time(select.dimensions, now_ns)
@@ -111,7 +112,7 @@ def schedule_of(statement: ast.CreateContinuousQuery, now_ns: int) -> Schedule |
 
 
 def parse_query(text: str) -> ast.CreateContinuousQuery:
-    """The statement of a stored continuous query; raises RequestError for any other text."""
+    """Parse a stored continuous query. Raises RequestError if the text is not a continuous query."""
     statements = parse(text)
     if len(statements) != 1 or not isinstance(statements[0], ast.CreateContinuousQuery):
         raise RequestError(f"not a continuous query: {text}")
@@ -119,7 +120,7 @@ def parse_query(text: str) -> ast.CreateContinuousQuery:
 
 
 def select_for_run(select: ast.Select, run: Run, now_ns: int) -> ast.Select:
-    """The SELECT for the times of a run, which replace those of its WHERE. Raises RequestError."""
+    """Return the SELECT with its time conditions replaced by the run's time range. Raises RequestError."""
     condition, _ = split_condition(select.condition, now_ns)
     time = ast.VarRef("time")
     times: ast.Expr = ast.BinaryExpr(
@@ -133,14 +134,14 @@ def select_for_run(select: ast.Select, run: Run, now_ns: int) -> ast.Select:
 
 
 def _following(last_ns: int, run_interval_ns: int, zone: Zone) -> int:
-    """The time of the next run, moved with local time where its offset changed in between."""
+    """Return the time of the next run, adjusted for any change in the time zone's UTC offset."""
     next_ns = last_ns + run_interval_ns
     moved = zone(last_ns - 1) - zone(next_ns - 1)
     return next_ns + moved if abs(moved) < run_interval_ns else next_ns
 
 
 def _window(time_ns: int, length_ns: int, offset_ns: int, zone: Zone) -> int:
-    """The start of the window that holds a time, in local time."""
+    """Return the start of the window that contains a timestamp, with windows aligned to local time."""
     here = zone(time_ns)
     start_ns = time_ns - (time_ns + here - offset_ns) % length_ns
     moved = here - zone(start_ns)

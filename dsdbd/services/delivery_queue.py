@@ -1,4 +1,4 @@
-"""A bounded queue of accepted writes for one destination of a subscription; it drops the oldest when it is full."""
+"""A bounded queue of writes for one subscription destination, which drops the oldest writes when it is full."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _SERIES_BYTES = 64
 
 
 class AcceptedWrite:
-    """Points that were stored; several queues may hold them."""
+    """The points of a stored write. Several delivery queues can share one instance."""
 
     def __init__(self, points: Sequence[Points]) -> None:
         self.points = points
@@ -29,7 +29,10 @@ class AcceptedWrite:
         self.size_bytes = sum(map(_size_bytes, points))
 
     def lines(self) -> list[Any]:
-        """Arrow arrays of lines, each of at most ENCODE_ROWS rows and the work of a few milliseconds; for a thread."""
+        """Format the points as Arrow arrays of line protocol, each with at most ENCODE_ROWS rows.
+
+        Each array takes a few milliseconds, so call this method from a worker thread.
+        """
         return [
             format_lines(part, start, min(start + limits.ENCODE_ROWS, len(part)))
             for part in self.points
@@ -38,27 +41,27 @@ class AcceptedWrite:
 
 
 class DroppedWrites(msgspec.Struct, frozen=True):
-    """How many writes and points a full queue dropped."""
+    """The number of writes and points that a full queue dropped."""
 
     writes: int
     points: int
 
 
 class DeliveryQueue:
-    """A queue of writes; those that are being sent count for its bytes, until they are ``done``."""
+    """A bounded queue of writes. Writes that are being sent count toward the byte limit until ``done`` is called."""
 
     def __init__(self, most_writes: int, most_bytes: int) -> None:
         self._most_writes = most_writes
         self._most_bytes = most_bytes
         self._waiting: deque[AcceptedWrite] = deque()
         self.held_bytes = 0
-        """Size of the writes that wait or are being sent."""
+        """The total size of the writes that are queued or being sent."""
 
     def __len__(self) -> int:
         return len(self._waiting)
 
     def push(self, write: AcceptedWrite) -> DroppedWrites:
-        """Add a write; drops the oldest ones, or at last the write itself, until the rest fits."""
+        """Add a write, then drop the oldest writes, including the new write if necessary, until the queue fits."""
         self._waiting.append(write)
         self.held_bytes += write.size_bytes
         writes = points = 0
@@ -70,7 +73,7 @@ class DeliveryQueue:
         return DroppedWrites(writes, points)
 
     def take(self, most_bytes: int) -> list[AcceptedWrite]:
-        """The oldest writes, as many as stay within ``most_bytes`` together, one at least; none from an empty queue."""
+        """Remove and return the oldest writes, up to ``most_bytes`` but at least one, unless the queue is empty."""
         taken: list[AcceptedWrite] = []
         size_bytes = 0
         while self._waiting and (not taken or size_bytes + self._waiting[0].size_bytes <= most_bytes):
@@ -79,19 +82,19 @@ class DeliveryQueue:
         return taken
 
     def done(self, taken: Sequence[AcceptedWrite]) -> None:
-        """Release writes that were taken, whether they were sent or failed."""
+        """Release writes returned by ``take``, whether or not they were sent successfully."""
         self.held_bytes -= sum(write.size_bytes for write in taken)
 
 
 def request_bodies(writes: Sequence[AcceptedWrite]) -> bytes:
-    """The points of some writes as one body of line protocol."""
+    """Return the points of the given writes as one line protocol request body."""
     body = b"".join(joined(lines) for write in writes for lines in write.lines())
-    # A body that begins like JSON is refused by InfluxDB 1.x; a measurement may begin so.
+    # InfluxDB 1.x rejects a body that looks like JSON, but a measurement name can start with a brace.
     return b"#\n" + body if body.startswith(b"{") else body
 
 
 def datagrams(writes: Sequence[AcceptedWrite], most_bytes: int) -> list[bytes]:
-    """The points of some writes as datagrams of whole lines, each within ``most_bytes`` unless it is one long line."""
+    """Pack the writes' lines into datagrams of at most ``most_bytes``. A longer line gets its own datagram."""
     found: list[bytes] = []
     lines: list[bytes] = []
     size_bytes = 0

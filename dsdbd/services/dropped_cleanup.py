@@ -1,4 +1,4 @@
-"""Deletes dropped databases, policies and shards for good when they expire, earlier where a disk is nearly full."""
+"""Purges dropped databases, retention policies and shards when they expire, or earlier if a disk is nearly full."""
 
 from __future__ import annotations
 
@@ -25,22 +25,20 @@ log = structlog.get_logger("dropped")
 _INTERVAL_S = 60.0
 _LEAST_INTERVAL_S = 0.2
 _LEAST_SEEN_S = 3600.0
-"""How long a leader has known an entry before it deletes it by the time alone: the entry may be stamped by a wrong
-clock."""
+"""How long the leader must have known a dropped object before trusting its expiry time, which may be wrong."""
 _LONG_OVER_S = 24 * 3600.0
-"""An entry that expired longer ago was not deleted in time: the cluster was off, or one of the clocks is or was wrong.
-"""
+"""An object that expired longer ago than this indicates that the cluster was down or that a clock was wrong."""
 _LOOK_S = 1.0
 _MAX_EXPIRED_DISK_SHARE = 0.1
-"""The share of a disk above which shard groups that ``is_short_lived`` accepts are not kept."""
+"""The maximum fraction of the disk that expired shard groups matching ``is_short_lived`` may occupy."""
 
 
 def is_short_lived(entry: DroppedObject) -> bool:
-    """Return True for shard groups that expired during a short outage, under a short retention policy. Pure.
+    """Return True for shard groups of a short retention policy that expired during a short outage.
 
-    "Short" means shorter than the time for which the entry is kept. A disk that is sized for such a retention policy
-    has no room for them. If a wrong clock expired them, they would have expired soon by the correct time. Groups that
-    expired because the duration was shortened do not qualify.
+    "Short" means shorter than the period for which the dropped entry is retained. A disk that is sized for such a
+    retention policy has no space for these groups. If a wrong clock expired them, they would soon have expired anyway.
+    Groups that expired because the duration was shortened do not qualify.
     """
     keep_ns = entry.until_ns - entry.dropped_ns
     return entry.kind is DroppedKind.GROUPS and all(
@@ -53,16 +51,16 @@ def is_short_lived(entry: DroppedObject) -> bool:
 
 
 class DroppedAges:
-    """How long objects have been dropped, by the clock and by how long this node has known of them. Pure."""
+    """Tracks the age of dropped objects, using both the wall clock and the time since this node first saw them."""
 
     def __init__(self) -> None:
         self._seen_s: dict[int, float] = {}
         self._seen_fresh: set[int] = set()
-        """Entries that were dropped while this node watched: their age is known without the clock."""
+        """The entries that were dropped while this node was watching, whose age does not depend on the wall clock."""
         self._begun = False
 
     def due(self, entries: Iterable[DroppedObject], now_ns: int, now_s: float) -> list[int]:
-        """Ids of the entries to delete; ``now_s`` is of a monotonic clock."""
+        """Return the IDs of the dropped objects to purge. ``now_s`` is a monotonic time."""
         found: list[int] = []
         seen_s: dict[int, float] = {}
         for entry in entries:
@@ -80,26 +78,26 @@ class DroppedAges:
 
 
 class DroppedCleanup(LeaderJob):
-    """``[data] keep-dropped``: deletes objects that can be restored no longer; owners then remove the files."""
+    """The job that purges dropped objects after ``[data] keep-dropped``. The owners then remove the files."""
 
     name = "dropped"
     _counters = ("freed", "freedForSpace")
 
     def __init__(self, node: LocalNode, storage: LocalStore, detector: FailureDetector) -> None:
         self._storage = storage
-        # With a short setting an administrator expects to see the effect soon.
+        # Check more often if the setting is short, because the administrator then expects a prompt effect.
         keep_s = node.config.data.keep_dropped_s
         super().__init__(node, detector, max(_LEAST_INTERVAL_S, min(_INTERVAL_S, keep_s / 4)))
         self._ages = DroppedAges()
 
     async def run(self) -> None:
-        """Delete expired entries at intervals, and free disk space all the time; runs until cancelled."""
+        """Purge expired objects periodically and monitor disk space continuously, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(super().run())
             group.create_task(self._free_disk_space())
 
     async def run_once(self) -> None:
-        """Delete the entries that have expired by the time of a majority."""
+        """Purge the dropped objects that have expired according to the time agreed by a majority of nodes."""
         now_ns, now_s = self.agreed_now_ns(), self._node.clock.monotonic_s()
         due = self._ages.due(self._node.metadata.state.dropped, now_ns, now_s)
         if due and await self.propose(FreeDropped(tuple(due))):
@@ -107,7 +105,7 @@ class DroppedCleanup(LeaderJob):
             log.info("dropped data expired and deleted", ids=due)
 
     async def _free_disk_space(self) -> None:
-        """Delete dropped objects early, one at a time, while this node needs their space; runs on every data node."""
+        """Purge dropped objects early, one at a time, while this node needs the space. Runs on every data node."""
         node = self._node
         freed: DroppedObject | None = None
         while True:

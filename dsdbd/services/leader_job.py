@@ -1,8 +1,8 @@
-"""A periodic job that runs on one node of the cluster: the one that leads the metadata.
+"""The base class for periodic jobs that run only on the Raft leader.
 
-Every meta node runs the timer, and the one that leads when it fires acts; so there is no state to hand over when the
-leader changes. Two nodes that both believe to lead do no harm: the barrier tells the older one that it does not, and
-the commands may be repeated.
+Every meta node runs the timer, and the node that is the leader when the timer fires does the work, so no state has to
+be handed over on a leader change. It is safe for two nodes to both believe that they are the leader: the barrier
+reveals which one is stale, and the commands are idempotent.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ if TYPE_CHECKING:
 log = structlog.get_logger("services")
 _BARRIER_TIMEOUT_S = 5.0
 _RETRY_PAUSE_S = 10.0
-"""Pause after a failed run; shorter than most intervals, because the work is due."""
+"""The delay after a failed run. It is shorter than most job intervals, because the work is already due."""
 _HAND_OVER_S = 2.0
 
 
 async def hand_over_lead(node: LocalNode) -> None:
-    """Transfer the leadership of the metadata before this node stops, so that no client waits for an election."""
+    """Transfer Raft leadership before this node shuts down, so that clients do not have to wait for an election."""
     raft = node.metadata.raft
     if raft is None or raft.status().role != "leader" or not any(peer.connected for peer in raft.status().peers):
         return
@@ -42,9 +42,9 @@ async def hand_over_lead(node: LocalNode) -> None:
 
 
 class LeaderJob:
-    """The timer and the counters of a job; a subclass does the work in ``run_once``.
+    """A periodic job that runs on the Raft leader. Subclasses implement ``run_once``.
 
-    The counters are those of this node since its start, shown by SHOW STATS and /metrics under ``name``.
+    The counters accumulate on each node from startup, and appear in SHOW STATS and /metrics under ``name``.
     """
 
     name: ClassVar[str]
@@ -65,21 +65,22 @@ class LeaderJob:
             pause_s = self._interval_s if await self._run_if_leader() else min(_RETRY_PAUSE_S, self._interval_s)
 
     async def _pause(self, pause_s: float) -> None:
-        """Wait for the next run; a job may return earlier if its work is urgent."""
+        """Wait for the next run. A subclass may return early if its work is urgent."""
         await asyncio.sleep(pause_s)
 
     def has_work(self) -> bool:
-        """Whether to run at all; a job with a short interval answers from this node's metadata and spares a barrier."""
+        """Return True if the job should run. Frequent jobs override this with a local check to avoid a barrier."""
         return True
 
     async def run_once(self) -> None:
-        """Do the work that is due, with metadata as new as any committed before the call; only called on the leader."""
+        """Do the work that is due. Called only on the leader, after a barrier has brought the metadata up to date."""
         raise NotImplementedError
 
     def agreed_now_ns(self, *, certain: bool = False) -> int:
-        """The time to act by: that of a majority of the nodes; this machine's clock only where the node is alone.
+        """Return the time agreed by a majority of the nodes, or the local time in a single-node cluster.
 
-        ``certain``: a majority must show this very time; else it may be late, but not early. Raises Unavailable.
+        If ``certain`` is true, a majority of the clocks must show this time. Otherwise the result may be behind the
+        true time, but not ahead of it. Raises Unavailable.
         """
         agreed = self._detector.agreed_time()
         if agreed is None or (certain and not agreed.is_certain):
@@ -87,7 +88,7 @@ class LeaderJob:
         return agreed.now_ns
 
     async def propose(self, command: Command) -> bool:
-        """Commit one command; False when the metadata refuse it, because its object has just been dropped."""
+        """Commit a command, and return False if it is rejected, for example because its target was just dropped."""
         try:
             await self._node.metadata.propose(command)
         except MetaRefused as error:
@@ -97,7 +98,7 @@ class LeaderJob:
         return True
 
     async def _run_if_leader(self) -> bool:
-        """One run; False when it failed and should be repeated soon."""
+        """Run the job once if this node is the leader. Returns False if the run failed and should be retried soon."""
         raft = self._node.metadata.raft
         if raft is None or raft.status().role != "leader":
             return True
@@ -108,7 +109,7 @@ class LeaderJob:
             await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
             await self.run_once()
         except DSDBError as error:
-            # No leader, or an unknown outcome: the next leader finds the same work.
+            # There is no leader or the outcome is unknown. The next leader will find the same work.
             self.counters["errors"] += 1
             log.warning("job postponed", job=self.name, reason=error.message)
             return False

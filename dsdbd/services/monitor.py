@@ -1,4 +1,4 @@
-"""Monitor: each node stores its own figures at every interval, so that they have a history."""
+"""Self-monitoring: each node periodically stores its metrics, so that their history can be queried."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger("monitor")
 _SLEW_S = 0.02
-"""A clock that is being corrected may be so late after ten seconds; the same turn would come twice."""
+"""A margin for clock slewing. Without it, the timer could wake early and store the same interval twice."""
 _NO_HISTORY = frozenset(
     ("detector", "dropped", "goneCoordinators", "replication", "retention", "rowReads", "shardPrecreation")
 )
-"""Counters that are not stored in ``_internal``; SHOW STATS has them."""
+"""The statistics that appear in SHOW STATS but are not stored in ``_internal``."""
 
 
 class Monitor:
-    """``[monitor]``. Times are multiples of the interval, so that the figures of all nodes have the same.
+    """The ``[monitor]`` service. Timestamps are multiples of the interval, so samples from all nodes align.
 
-    A turn that cannot be stored is left out, and so are those that are due while one lasts.
+    A sample is skipped if it cannot be stored, or if the previous sample is still being written.
     """
 
     def __init__(self, node: LocalNode, storage: LocalStore, figures: NodeFigures, writer: PointsWriter) -> None:
@@ -40,9 +40,9 @@ class Monitor:
         self._fails = False
 
     async def run(self) -> None:
-        """Store figures until cancelled; returns at once where they are not wanted."""
+        """Store metrics periodically until cancelled. Returns immediately if ``store-enabled`` is false."""
         if self._node.config.monitor.store_enabled:
-            # Nodes that start a cluster together have found each other by then: the database begins with its copies.
+            # Give a new cluster time to form, so that the database is created with the right replication factor.
             await asyncio.sleep(self._interval_ns / 1e9)
         while self._node.config.monitor.store_enabled:
             now_ns = self._node.clock.now_ns()
@@ -54,7 +54,7 @@ class Monitor:
                 log.info("figures of this node are " + ("not stored" if reason else "stored again"), reason=reason)
 
     def _obstacle(self) -> str:
-        """Why this turn is left out; empty where nothing speaks against it."""
+        """Return the reason to skip the current sample, or an empty string."""
         if not self._node.metadata.has_leader():
             return "the metadata have no leader"
         if any(self._node.disks.is_short(name) for name in ("data", "wal")):
@@ -62,7 +62,7 @@ class Monitor:
         return self._storage.waiting
 
     async def _store(self, time_ns: int) -> str:
-        """Store the figures of one turn; returns why that failed, else an empty text."""
+        """Store one sample of the metrics, and return an error message, or an empty string on success."""
         try:
             found = await self._figures.gather()
             await self._database.store([one for one in found if one.name not in _NO_HISTORY], time_ns)

@@ -1,4 +1,4 @@
-"""The database in which the nodes of a cluster store figures about themselves, ``_internal`` by default."""
+"""The database in which nodes store their metrics, which is ``_internal`` by default."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from dsdbd.coordinator.writes.points_writer import PointsWriter
 
 _Thing = tuple[str, tuple[tuple[str, str], ...]]
-"""Name and tags of figures."""
+"""The name and tags that identify a series of metrics."""
 _POLICY = "monitor"
 _HOUR_NS = 3600 * 10**9
 _DURATION_NS = 7 * 24 * _HOUR_NS
@@ -31,24 +31,24 @@ _SHARD_GROUP_NS = 24 * _HOUR_NS
 
 
 class MonitorDatabase:
-    """``[monitor] store-database``, with the policy, the durations and the tag ``hostname`` of InfluxDB 1.x."""
+    """Writes to ``[monitor] store-database``, using the retention policy and ``hostname`` tag of InfluxDB 1.x."""
 
     def __init__(self, node: LocalNode, writer: PointsWriter) -> None:
         self._node = node
         self._writer = writer
         self._name = node.config.monitor.store_database
         self._keys: dict[_Thing, bytes] = {}
-        """Series of the last turn: most of them come again."""
+        """The series keys of the previous sample, cached because most of them recur."""
         self._tags = {"hostname": socket.gethostname(), "nodeID": node.addresses.tcp}
 
     async def store(self, figures: Sequence[Figures], time_ns: int) -> None:
-        """Store figures of this node; creates the database when it is missing. Raises DSDBError."""
+        """Store this node's metrics, creating the database if it does not exist. Raises DSDBError."""
         await self._create_if_missing()
         points = await run_or_offload(len(figures), self._points, figures, time_ns)
         await self._writer.write(database=self._name, policy=_POLICY, points=points, consistency=Consistency.ONE)
 
     def _points(self, figures: Sequence[Figures], time_ns: int) -> list[Points]:
-        """The figures as rows, all of one name and with the same fields together."""
+        """Convert metrics to points, with one table for each combination of name and fields."""
         alike: dict[tuple[str, ...], list[Figures]] = defaultdict(list)
         for one in figures:
             alike[one.name, *one.values].append(one)

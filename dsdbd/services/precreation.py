@@ -1,4 +1,4 @@
-"""Creates the next shard group of each policy in use before the first point needs it."""
+"""Creates the next shard group of each active retention policy before the first write needs it."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ log = structlog.get_logger("shard-precreation")
 
 
 class Precreation(LeaderJob):
-    """``[shard-precreation]``. Without it the first writes of a new group wait for its creation, all at once."""
+    """The ``[shard-precreation]`` job, which prevents writes from stalling while a new shard group is created."""
 
     name = "shardPrecreation"
     _counters = ("groupsCreated",)

@@ -23,11 +23,11 @@ _FULL_DISK_INTERVAL_S = 5.0
 
 
 class Retention(LeaderJob):
-    """``[retention]``. It changes the metadata only; each owner then removes the directories of its shards itself.
+    """The ``[retention]`` job. It only changes the metadata, and each owner then removes its shard directories.
 
-    A group is deleted at most one interval after it expired by the clocks of a majority of the nodes, and within
-    seconds if a disk is full. Until then queries return its points. A group that was deleted late can be restored for
-    ``[data] keep-dropped``.
+    A shard group is deleted at most one interval after it expires according to a majority of the clocks, or within
+    seconds if a disk is full. Until then, queries return its points. A group that was deleted late remains restorable
+    for ``[data] keep-dropped``.
     """
 
     name = "retention"
@@ -46,21 +46,21 @@ class Retention(LeaderJob):
             await asyncio.sleep(min(left_s, _FULL_DISK_INTERVAL_S))
             if (now_ns := self._detector.agreed_now_ns()) is None:
                 continue
-            # The time for which the clock has been stable counts from startup, not from the first run.
+            # Sample the clock here too, so that its stability is measured from startup instead of from the first run.
             self._standing.look(now_ns, elapsed_s())
             expired = shard_groups.expired_groups(self._node.metadata.state, now_ns)
             if full_nodes(self._node, self._detector) and next(expired, None) is not None:
                 return
 
     async def run_once(self) -> None:
-        """Delete expired shard groups, then forget those that were deleted long ago."""
+        """Delete expired shard groups, then prune long-deleted groups from the metadata."""
         state, now_ns = self._node.metadata.state, self.agreed_now_ns()
         now_s, last_s = elapsed_s(), self._looked_s
         stood_s, self._looked_s = self._standing.look(now_ns, now_s), now_s
         if stood_s < min(STANDS_S, self._interval_s / 2):
-            # The clock of a node that is alone may be years ahead, until it is set.
+            # A single node's clock may be years ahead until it is synchronized.
             return
-        # Groups that expired before the last run are deleted late.
+        # Groups that expired before the previous run count as deleted late, and remain restorable.
         for group, command in shard_groups.expired_groups(
             state, now_ns, self._keep_ns, int(min(stood_s, now_s - last_s) * 1e9)
         ):

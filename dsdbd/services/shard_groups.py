@@ -1,4 +1,4 @@
-"""Decides which shard groups have expired, can be forgotten, or are needed soon. Pure."""
+"""Decides which shard groups have expired, can be pruned, or are needed soon. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ if TYPE_CHECKING:
     from dsdbd.meta.state import MetaState, ShardGroup
 
 REMEMBER_DELETED_NS = 14 * 24 * 3600 * 10**9
-"""How long the metadata remember a deleted group, as in InfluxDB 1.x."""
+"""How long the metadata retains the record of a deleted shard group, as in InfluxDB 1.x."""
 
 
 def expired_groups(
     state: MetaState, now_ns: int, keep_ns: int = 0, late_ns: int = 0
 ) -> Iterator[tuple[ShardGroup, DeleteShardGroup]]:
-    """Every live group whose times are all older than its policy allows, with the command that deletes it.
+    """Yield each shard group that is entirely beyond its retention policy, with the command that deletes it.
 
-    A group that expired more than ``late_ns`` ago can be restored for ``keep_ns``: an administrator who shortened the
-    duration, or set a clock, may change his mind.
+    A group remains restorable for ``keep_ns`` if it expired more than ``late_ns`` ago or because the duration was
+    shortened. This lets an administrator undo a wrong duration or clock change.
     """
     for database in state.databases.values():
         for policy in database.policies.values():
@@ -35,7 +35,7 @@ def expired_groups(
 
 
 def prune_command(state: MetaState, now_ns: int) -> PruneShardGroups | None:
-    """The command that forgets groups deleted long ago; None while there are none."""
+    """Return the command that prunes long-deleted shard groups from the metadata, or None if there are none."""
     before_ns = now_ns - REMEMBER_DELETED_NS
     for database in state.databases.values():
         for policy in database.policies.values():
@@ -48,10 +48,10 @@ def prune_command(state: MetaState, now_ns: int) -> PruneShardGroups | None:
 def next_groups(
     state: MetaState, now_ns: int, advance_ns: int, avoid: tuple[int, ...] = ()
 ) -> Iterator[CreateShardGroups]:
-    """A command for every policy in use whose newest group ends after ``now_ns`` but within ``advance_ns`` of it.
+    """Yield a command for each active retention policy whose newest shard group ends within ``advance_ns``.
 
-    In use is a policy with a group that covers ``now_ns``: one into which only old points were loaded gets no new
-    group. ``avoid``: data nodes that are down.
+    A retention policy is active if it has a shard group that covers ``now_ns``, so a retention policy with only
+    historical data gets no new group. ``avoid`` lists the data nodes that should not receive new shards.
     """
     for database in state.databases.values():
         for policy in database.policies.values():

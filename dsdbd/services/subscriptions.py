@@ -1,4 +1,4 @@
-"""Forwards copies of accepted writes to the destinations of subscriptions: at most once, and no write waits for it."""
+"""Forwards accepted writes to subscription destinations, asynchronously and at most once."""
 
 from __future__ import annotations
 
@@ -31,15 +31,15 @@ if TYPE_CHECKING:
 log = structlog.get_logger("subscriber")
 _THREADS = 2
 _BODY_BYTES = 1 << 20
-"""Points of small writes that one request takes together, by their size in memory."""
+"""The maximum in-memory size of the writes that are combined into one request."""
 _DATAGRAM_BYTES = 1_400
-"""Lines of one datagram, so that it fits into a frame of the network."""
+"""The maximum datagram size, chosen to fit in one network frame."""
 _DRAIN_S = 2.0
-"""How long a daemon that stops goes on sending."""
+"""How long the daemon continues to send queued writes during shutdown."""
 
 
 class _SubscriptionKey(NamedTuple):
-    """A subscription with its database and policy."""
+    """A subscription with its database and retention policy."""
 
     database: str
     policy: str
@@ -57,7 +57,7 @@ class _Destination:
 
     @property
     def tags(self) -> dict[str, str]:
-        """What tells the destination from others, without the password that its URL may have."""
+        """The tags that identify the destination in statistics and logs, with any URL password redacted."""
         database, policy, subscription = self.key
         return {
             "database": database,
@@ -69,7 +69,7 @@ class _Destination:
 
 
 class _Route:
-    """A queue with its destinations: a single one, or those of an ANY subscription, which take turns."""
+    """A delivery queue with one destination, or with the round-robin destinations of an ANY subscription."""
 
     def __init__(self, destinations: Sequence[_Destination], queue: DeliveryQueue) -> None:
         self.destinations = destinations
@@ -78,16 +78,16 @@ class _Route:
         self._next = 0
 
     def in_turn(self) -> Iterator[_Destination]:
-        """Every destination once, beginning with the one whose turn it is."""
+        """Yield every destination once, starting with the next one in round-robin order."""
         first, self._next = self._next, (self._next + 1) % len(self.destinations)
         yield from (*self.destinations[first:], *self.destinations[:first])
 
 
 class Subscriptions:
-    """``[subscriber]``. Made on the event loop of the node, whose write path calls ``forward``.
+    """The ``[subscriber]`` service. It must be created on the event loop, and the write path calls ``forward``.
 
-    ``ALL``: a queue for each destination. ``ANY``: one queue, and the next destination where one does not take a
-    request. Points that could not be sent are counted and dropped, as in InfluxDB 1.x.
+    An ``ALL`` subscription has a queue for each destination. An ``ANY`` subscription has one queue, and fails over to
+    the next destination if a request fails. As in InfluxDB 1.x, points that cannot be sent are counted and dropped.
     """
 
     name = "subscriber"
@@ -108,19 +108,19 @@ class Subscriptions:
         self._follow(node.metadata.state)
 
     def forward(self, database: str, policy: str, points: Sequence[Points]) -> None:
-        """Queue points that were stored; any thread may call it, and it never waits."""
+        """Queue stored points for delivery. Thread-safe and non-blocking."""
         if not self._loop.is_closed():
             self._loop.call_soon_threadsafe(self._enqueue, database, policy, points)
 
     def destination_stats(self) -> TaggedCounters:
-        """Tags and counters of each destination."""
+        """Return the tags and counters of each destination."""
         routes = [route for found in self._routes.values() for route in found]
         return [
             (destination.tags, dict(destination.counters)) for route in routes for destination in route.destinations
         ]
 
     async def stop(self) -> None:
-        """Send the queued writes, for two seconds at most, and end."""
+        """Send queued writes for up to two seconds, then shut down."""
         routes = [route for found in self._routes.values() for route in found]
         deadline_s = self._loop.time() + _DRAIN_S
         while (tasks := {task for route in routes for task in route.deliveries}) and self._loop.time() < deadline_s:
@@ -134,7 +134,7 @@ class Subscriptions:
         self._threads.shutdown(wait=False, cancel_futures=True)
 
     def _follow(self, state: MetaState) -> None:
-        """Start new subscriptions, end those that were dropped; the queues of the others stay."""
+        """Start new subscriptions and stop dropped ones. Unchanged subscriptions keep their queues."""
         if state.databases is self._databases:
             return
         self._databases = state.databases
@@ -170,7 +170,7 @@ class Subscriptions:
             self._start_deliveries(route)
 
     def _start_deliveries(self, route: _Route) -> None:
-        """Start as many requests for the queued writes as may run at once."""
+        """Start requests for the queued writes, up to the concurrency limit."""
         while len(route.deliveries) < self._settings.write_concurrency:
             taken = route.queue.take(_BODY_BYTES)
             if not taken:
@@ -185,7 +185,7 @@ class Subscriptions:
             self._start_deliveries(route)
 
     async def _deliver(self, route: _Route, taken: list[AcceptedWrite]) -> None:
-        """Send some writes to the first destination that takes them."""
+        """Send writes to the first destination that accepts them."""
         rows = sum(write.rows for write in taken)
         try:
             for destination in route.in_turn():
@@ -202,7 +202,7 @@ class Subscriptions:
             route.queue.done(taken)
 
     def _log_change(self, destination: _Destination, reason: str | None) -> None:
-        """Log the first failure of a destination, and that it works again."""
+        """Log when a destination starts failing and when it recovers."""
         if destination.failing == (reason is not None):
             return
         destination.failing = reason is not None
@@ -212,7 +212,7 @@ class Subscriptions:
             log.warning("delivery to a subscription fails", **destination.tags, reason=redact(reason))
 
     async def _send(self, destination: _Destination, taken: list[AcceptedWrite]) -> str | None:
-        """None when the points were sent, else the reason of the failure."""
+        """Send writes to a destination, and return None on success or an error message on failure."""
         try:
             if urlsplit(destination.url).scheme == "udp":
                 await self._loop.run_in_executor(self._threads, _send_datagrams, destination.url, taken)
@@ -243,7 +243,7 @@ class Subscriptions:
 
 
 def _send_datagrams(url: str, taken: list[AcceptedWrite]) -> None:
-    """Raises OSError for a name that does not resolve or a line too long for a datagram."""
+    """Send writes over UDP. Raises OSError if the host does not resolve or a line exceeds the datagram limit."""
     parts = urlsplit(url)
     family, kind, protocol, _, address = socket.getaddrinfo(parts.hostname, parts.port, type=socket.SOCK_DGRAM)[0]
     with socket.socket(family, kind, protocol) as sock:
@@ -252,7 +252,10 @@ def _send_datagrams(url: str, taken: list[AcceptedWrite]) -> None:
 
 
 def _tls(settings: SubscriberConfig) -> ssl.SSLContext | bool:
-    """How the certificate of an https destination is verified. Raises OSError for a file that cannot be used."""
+    """Return the TLS context for HTTPS destinations, or False to skip verification.
+
+    Raises OSError if the CA file cannot be loaded.
+    """
     if settings.insecure_skip_verify:
         return False
     return ssl.create_default_context(cafile=None if settings.ca_certs is None else str(settings.ca_certs))

@@ -236,7 +236,7 @@ class HandoffQueue:
         return sorted(found)
 
     def _trim_quarantine(self, old_s: float = 0.0) -> None:
-        """Delete quarantined files older than ``old_s`` (Unix time), and the oldest damaged ones above their limit."""
+        """Delete quarantined files modified before ``old_s``, and the oldest corrupt files over the size limit."""
         files = self._corrupt_files()
         left = sum(size for _, size, _ in files)
         for modified_s, size, path in files:

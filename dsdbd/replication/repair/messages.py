@@ -169,7 +169,7 @@ class CompleteRequest(msgspec.Struct, frozen=True, array_like=True):
 
 
 class RecentWritesRequest(msgspec.Struct, frozen=True, array_like=True):
-    """Asks which shards shared with ``data_id``, the asking node, took client writes in the last ``ago_s`` seconds."""
+    """A request for the shards shared with node ``data_id`` that clients wrote in the last ``ago_s`` seconds."""
 
     data_id: int
     ago_s: float

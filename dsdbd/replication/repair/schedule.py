@@ -134,7 +134,7 @@ class RepairSchedule:
                 state.complete = complete and lightly
 
     def suspect_refusing(self, shard: int, now_s: float) -> None:
-        """Compare a replica soon that refused a write or deletion which other owners may have stored."""
+        """Schedule an early comparison of a replica that rejected a write or delete that peers may have stored."""
         for other in self._others.get(shard, ()):
             state = self._states.get((shard, other))
             if state is not None:

@@ -401,7 +401,7 @@ class AntiEntropy:
         return self._settled.look(self._now_s(), self._node.clock.now_ns(), self._clock.last)
 
     def _on_node_up(self, node_id: int) -> None:
-        """Compare with a node that was unreachable: only the node itself may know what it wrote meanwhile."""
+        """Schedule a comparison with a node that is reachable again, because it may have additional writes."""
         detector = self._detector
         reports = detector.reports_missed_writes(node_id) and not detector.was_paused()
         self.suspect(node=node_id, lightly=reports)

@@ -206,16 +206,16 @@ class _FileReader:
             return data
 
     def skip(self, offset: int) -> None:
-        """Read up to ``offset`` for the digest only. Raises OSError."""
+        """Read up to ``offset`` only to update the digest. Raises OSError."""
         while self._at < offset:
             self.next(offset)
 
     def digest(self) -> bytes:
-        """The digest of the bytes read so far."""
+        """Return the digest of the bytes read so far."""
         return self._digest.digest()
 
     def close(self) -> None:
-        """Close the file; a thread that still reads gets an error."""
+        """Close the file. Any later read raises an error."""
         with self._lock:
             self._closed = True
             if self._file is not None:
@@ -225,7 +225,7 @@ class _FileReader:
 async def file_pieces(
     path: Path, size_bytes: int, offset: int, threads: Executor | None = None
 ) -> AsyncGenerator[bytes, None]:
-    """The file from ``offset`` in pieces, then its digest; ``threads`` read the next piece while one is being sent."""
+    """Yield a file in chunks from ``offset``, then its digest. ``threads`` reads one chunk ahead."""
     loop, file = asyncio.get_running_loop(), _FileReader(path)
     reading: asyncio.Future[bytes] | None = None
     try:
@@ -239,13 +239,13 @@ async def file_pieces(
         yield file.digest()
     finally:
         if reading is not None:
-            # Its error may have nobody left to see it.
+            # Retrieve any exception, because the read will never be awaited.
             reading.add_done_callback(lambda done: done.cancelled() or done.exception())
         _ = loop.run_in_executor(None, file.close)
 
 
 def _tree_bytes(directory: Path) -> int:
-    """Bytes of the files below a directory; files that vanish meanwhile do not count."""
+    """Return the total size of the files under a directory, ignoring files that are deleted concurrently."""
     total = 0
     for parent, _, names in os.walk(directory):
         for name in names:

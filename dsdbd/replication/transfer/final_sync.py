@@ -1,7 +1,7 @@
-"""The final sync of a moved shard: an owner pulls the rows that a former owner still holds, and confirms that.
+"""The final sync of a moved shard, in which a current owner pulls the remaining rows from a previous owner.
 
-A former owner removes its files only after this confirmation, because a coordinator with old metadata may have written
-to it until it learned that it is no longer an owner.
+The previous owner removes its files only after the current owner confirms the sync, because a coordinator with stale
+metadata may have written to the previous owner until that node learned about the move.
 """
 
 from __future__ import annotations
@@ -28,20 +28,20 @@ if TYPE_CHECKING:
 log = structlog.get_logger("transfer")
 ABSORB_PATH = "/internal/absorb"
 ABSORB_OLDER_PATH = "/internal/absorb-older"
-"""The same request for a shard of an older copy (``older_copies``). Releases before 0.3.0 do not have this route."""
+"""The final sync route for a shard of an outdated data directory (``older_copies``). Added in 0.3.0."""
 _ANSWER_S = 2.0
-"""The answer comes after this at the latest, so that no request stays open; the sync goes on, and is asked for
-again."""
+"""The maximum time before responding to a final sync request. The sync continues, and the requester polls again."""
 _ASK_TIMEOUT_S = 10.0
 _METADATA_TIMEOUT_S = 5.0
 
 
 class FinalSyncRequest(msgspec.Struct, frozen=True, array_like=True):
-    """Body of ``POST /internal/absorb``: data node ``from_node`` has files of the shard but does not own it any more.
+    """The body of ``POST /internal/absorb``, sent by a node that has files of a shard that it no longer owns.
 
-    ``index``: of the metadata by which it noticed. It has confirmed no writes of the shard since; one on its way to its
-    log may still come. ``changes`` (``Shard.changes`` of the process that began at ``started_ns``) identifies the
-    content, so that the result for an earlier content is no answer.
+    ``from_node`` is that node's data node ID. ``index`` is the metadata index at which it learned about the move. It
+    has acknowledged no writes to the shard since then, although a write that was in flight to its WAL may still arrive.
+    ``changes`` (``Shard.changes`` in the process that started at ``started_ns``) identifies the shard's contents, so
+    that a sync of earlier contents does not count.
     """
 
     shard_id: int
@@ -52,23 +52,29 @@ class FinalSyncRequest(msgspec.Struct, frozen=True, array_like=True):
 
 
 class FinalSyncAnswer(msgspec.Struct, frozen=True, array_like=True):
-    """Whether this owner holds all rows of the former owner."""
+    """The response to a final sync request. ``holds_all`` is True if the owner has all of the requester's rows."""
 
     holds_all: bool
 
 
 class FinalSync:
-    """Syncs the shards of one node with their former owners. Use it on the event loop."""
+    """Pulls the remaining rows of local shards from their previous owners. Must be used on the event loop."""
 
     def __init__(self, node: LocalNode, sync: ShardSync, since_version: Callable[[int], int] = lambda _: 0) -> None:
-        """``since_version`` returns, for a shard ID, the lowest version of the rows to pull; 0 for all rows."""
+        """Initialize the handler.
+
+        ``since_version`` maps a shard ID to the lowest row version to pull, or to 0 to pull all rows.
+        """
         self._node = node
         self._sync = sync
         self._since_version = since_version
         self._pulls: dict[FinalSyncRequest, asyncio.Task[None]] = {}
 
     async def receive(self, body: bytes) -> bytes:
-        """Answer a former owner. Raises ShardUnavailable where this node is no owner, and the error of the sync."""
+        """Handle a final sync request from a previous owner.
+
+        Raises ShardUnavailable if this node does not own the shard, or the error that made the sync fail.
+        """
         request = decode_request(body, FinalSyncRequest)
         metadata = self._node.metadata
         await reach_index(self._node, request.index, _METADATA_TIMEOUT_S)
@@ -78,7 +84,7 @@ class FinalSync:
         task = self._pulls.get(request)
         if task is None:
             for ended in [one for one, pull in self._pulls.items() if pull.done()]:
-                # It failed, or its answer was never asked for; a new request compares again.
+                # The pull failed or its result was never collected. A new request starts a new comparison.
                 del self._pulls[ended]
             since, peer = self._since_version(request.shard_id), request.from_node
             pulling = self._sync.pull_since(place, peer, since) if since else self._sync.pull(place, peer)
@@ -95,7 +101,7 @@ class FinalSync:
 async def ask_for_final_sync(
     node: LocalNode, owner: DataNode, shard_id: int, index: int, changes: int, path: str = ABSORB_PATH
 ) -> bool:
-    """Whether an owner holds all rows that this node has of a shard. Raises DSDBError where it cannot tell."""
+    """Ask an owner to pull a shard from this node, and return True once it has all rows. Raises DSDBError."""
     assert node.data_id is not None
     body = encode(FinalSyncRequest(shard_id, node.data_id, index, changes, node.started_ns))
     raw = await node.peers.call(owner.tcp_addr, "POST", path, body, timeout_s=_ASK_TIMEOUT_S)
@@ -105,9 +111,10 @@ async def ask_for_final_sync(
 async def is_held_by_an_owner(
     node: LocalNode, detector: FailureDetector, shard_id: int, index: int, changes: int
 ) -> bool:
-    """Whether an owner has confirmed that it holds all rows that this node, a former owner since ``index``, has.
+    """Return True if an owner confirms that it has all of this node's rows for a shard that has moved away.
 
-    ``changes``: the shard's count of changes before the call; later changes are not confirmed.
+    ``index`` is the metadata index at which this node learned about the move. ``changes`` is the shard's change count
+    before the call; the confirmation does not cover later changes.
     """
     place = lookups.find_shard(node.metadata.state, shard_id)
     if place is None or node.data_id is None or node.data_id in lookups.write_targets(place.shard):

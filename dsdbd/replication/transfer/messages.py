@@ -1,7 +1,7 @@
-"""Messages for copying the files of a shard between nodes, and the format of a file's stream.
+"""Messages for transferring a shard's files between nodes, and the format of a file stream.
 
-A file is sent as its bytes from the requested offset, followed by the digest of the whole file (32 bytes), so that an
-interrupted and continued copy is verified from its first byte to its last.
+A stream contains the file's bytes from the requested offset, followed by a 32-byte digest of the whole file, so a
+resumed transfer is also verified in full.
 """
 
 from __future__ import annotations
@@ -14,9 +14,10 @@ from dsdbd.storage.segment.file_digest import FileDigest, FileSums
 
 
 class WireSums(msgspec.Struct, frozen=True, array_like=True):
-    """Digests of a file that its owner knows: of its bytes, and of its rows by ranges of ``start_ns`` to ``end_ns``.
+    """The digests that an owner has cached for a file's bytes and for its rows from ``start_ns`` to ``end_ns``.
 
-    ``places``, ``sums``: of a ``Grid``, as little-endian uint16 and uint64. ``format``: ``model.digest.DIGEST_FORMAT``.
+    ``places`` and ``sums`` encode a ``Grid`` as little-endian uint16 and uint64 values. ``format`` is
+    ``model.digest.DIGEST_FORMAT``.
     """
 
     format: int
@@ -28,9 +29,10 @@ class WireSums(msgspec.Struct, frozen=True, array_like=True):
 
 
 class FileEntry(msgspec.Struct, frozen=True, array_like=True):
-    """One segment file; a name always means the same content, as long as the owner's directory exists.
+    """A segment file in a listing. Within an owner's shard directory, a name always refers to the same contents.
 
-    ``modified_ns``: Unix time at which the owner wrote it. ``known``: digests, where the owner has them.
+    ``modified_ns`` is the Unix time at which the owner wrote the file. ``known`` holds its digests, if the owner has
+    them.
     """
 
     measurement: str
@@ -48,10 +50,11 @@ class ListRequest(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Listing(msgspec.Struct, frozen=True, array_like=True):
-    """The answer: files with every row that the owner had when it was asked, which stay while ``token`` is in use.
+    """The response to ``POST /internal/files``: files that contain every row the owner had at request time.
 
-    ``tombstones``: of the shard, encoded as in its file; the files may hold rows that they hide. ``version``: no row in
-    the files has a newer one.
+    The files are retained while ``token`` is in use. ``tombstones`` holds the shard's tombstones, encoded as in its
+    tombstone file; they may mask rows in the listed files. ``version`` is an upper bound on the row versions in the
+    files.
     """
 
     token: str
@@ -61,30 +64,30 @@ class Listing(msgspec.Struct, frozen=True, array_like=True):
 
 
 class SizesRequest(msgspec.Struct, frozen=True, array_like=True):
-    """Body of ``POST /internal/sizes``: shards to measure; none: all of the node."""
+    """The body of ``POST /internal/sizes``: the shards to measure, or an empty tuple for all of the node's shards."""
 
     shard_ids: tuple[int, ...] = ()
 
 
 class SizesAnswer(msgspec.Struct, frozen=True, array_like=True):
-    """Bytes of each shard on the node, rows in memory included."""
+    """The size in bytes of each shard on a node, including rows that are still in memory."""
 
     sizes: dict[int, int]
     rate_bytes_per_s: int
-    """The limit of the node for receiving copies; 0: no limit."""
+    """The node's rate limit for incoming shard transfers, or 0 if unlimited."""
     kept_bytes: int = 0
-    """Bytes of hints that the node stores for other owners."""
+    """The size in bytes of the hints that the node has queued for other owners."""
 
 
 def wire_sums(found: FileSums) -> WireSums:
-    """The digests of a file as they are sent."""
+    """Convert a file's digests to their wire format."""
     ranges, grid = found.ranges, found.grid
     places, sums = grid.places.astype("<u2").tobytes(), grid.sums.astype("<u8").tobytes()
     return WireSums(DIGEST_FORMAT, found.file_digest, ranges.start_ns, ranges.end_ns, places, sums)
 
 
 def sums_of(entry: FileEntry, file_digest: bytes) -> FileSums | None:
-    """The digests that the owner sent for a file; None where they are not about bytes with this digest."""
+    """Return the digests that the owner sent for a file, or None if they are invalid or for different contents."""
     known = entry.known
     if known is None or known.format != DIGEST_FORMAT or known.file_digest != file_digest:
         return None
@@ -99,5 +102,5 @@ def sums_of(entry: FileEntry, file_digest: bytes) -> FileSums | None:
 
 
 def new_digest() -> FileDigest:
-    """A new digest, to be fed with the bytes of a file."""
+    """Return a new incremental digest for a file's contents."""
     return FileDigest()

@@ -1,12 +1,13 @@
-"""Hands the shards of an older copy over to their owners, after ``-accept-lost-data``.
+"""Hands the shards of an older copy of the data directory over to their owners, after ``-accept-lost-data``.
 
-An older copy may hold the last replica of some points. It may also hold points that were deleted since, and whose
-tombstones have expired. So each shard waits, unread and without receiving a new replica, until one of these happens:
+An older copy may hold the last replica of some points. It may also hold points that have since been deleted and whose
+tombstones have expired. Each shard is therefore neither read nor replaced by a new replica until one of the following
+happens:
 
-- An owner with an intact replica pulls the rows that are too recent for an expired tombstone. Older rows that this
-  owner does not have must have been deleted. The shard is then set aside.
-- An owner that has lost its own replica pulls all rows. The shard is then set aside.
-- All other owners are removed from the cluster. The shard is now the best replica, and is used like any other.
+- An owner with an intact replica pulls the rows that are too recent to be masked by an expired tombstone. Older rows
+  that this owner does not have must have been deleted. The shard is then quarantined.
+- An owner that has lost its replica pulls all rows. The shard is then quarantined.
+- All other owners are removed from the cluster. The shard is now the best available replica, and is used normally.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ _SHARDS_AT_ONCE = 8
 
 
 def trusted_since(node: LocalNode, storage: LocalStore, shard_id: int) -> int:
-    """Return the lowest version that this owner accepts from an older copy of a shard; 0 for all versions."""
+    """Return the lowest row version to accept from an outdated replica of a shard, or 0 to accept all rows."""
     if shard_id in storage.losses.incomplete:
         return 0
     # A tombstone is newer than the rows that it hides, and this node keeps it for at least this long.
@@ -51,12 +52,15 @@ def trusted_since(node: LocalNode, storage: LocalStore, shard_id: int) -> int:
 
 
 class OlderCopies:
-    """Resolves the shards that wait in ``Losses.older``. Use it on the event loop."""
+    """Hands over the outdated shards that are listed in ``Losses.older``. Must be used on the event loop."""
 
     def __init__(
         self, node: LocalNode, storage: LocalStore, detector: FailureDetector, on_release: Callable[[], None]
     ) -> None:
-        """``on_release`` is called when shards no longer wait."""
+        """Initialize the job.
+
+        ``on_release`` is called whenever shards are removed from ``Losses.older``.
+        """
         self._node = node
         self._storage = storage
         self._losses = storage.losses
@@ -66,7 +70,7 @@ class OlderCopies:
         node.health.register_warnings("handover", self._problems)
 
     async def run(self) -> None:
-        """Resolve the waiting shards; runs until cancelled."""
+        """Hand over outdated shards to their owners, until cancelled."""
         while True:
             store = self._storage.opened
             if store is not None and self._losses.older:
@@ -115,7 +119,7 @@ class OlderCopies:
         )
 
     async def _is_pulled(self, shard: Shard, place: ShardPlace) -> bool:
-        """Ask the owners that are up to pull from the older copy; return True if one of them has finished."""
+        """Ask a reachable owner to pull from an outdated local shard, and return True if the pull has finished."""
         node, state = self._node, self._node.metadata.state
         for owner in place.shard.owners:
             peer = lookups.data_node(state, owner)
@@ -125,7 +129,7 @@ class OlderCopies:
                 # Index and change count are constant: writes for a new replica must not restart the owner's pull.
                 return await ask_for_final_sync(node, peer, shard.shard_id, 0, 0, ABSORB_OLDER_PATH)
             except UnknownRoute:
-                # An owner of an earlier release is up, but cannot pull selectively.
+                # The owner is reachable, but runs an earlier release that cannot pull selectively.
                 return True
             except DSDBError as error:
                 self._failure = f"data node {owner}: {error.message}"

@@ -1,7 +1,7 @@
-"""Operations on shards for an operator, from any node: add, drain, remove, replace, rebalance; their plan and progress.
+"""Plans, applies and monitors the node operations: add, drain, remove, replace, rebalance and pause.
 
-Each request makes its plan from the metadata and from the shards that the nodes report, so a repeated request continues
-where the last one ended, and two at the same time do no harm.
+Any node can handle an operation. Each request builds its plan from the metadata and the shards that the nodes report,
+so a repeated request resumes where the previous request stopped, and concurrent requests are safe.
 """
 
 from __future__ import annotations
@@ -42,17 +42,17 @@ _ASK_TIMEOUT_S = 3.0
 _BARRIER_TIMEOUT_S = 5.0
 _ATTEMPTS = 4
 _DEAD_S = 10.0
-"""Silence after which the removal of a node does not wait for it: a single answer may be late, or lost."""
+"""How long a node must be unreachable before its removal proceeds without it. One missed probe is not enough."""
 _ASSUMED_BYTES_PER_S = 50 << 20
-"""Assumed for the duration in a plan where a node's rate has no limit."""
+"""The transfer rate that is assumed when estimating a plan's duration for a node without a rate limit."""
 OPERATIONS = ("add", "drain", "cancel", "remove", "replace", "rebalance", "pause", "resume")
 
 
 class OperationRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Body of ``POST /cluster/plan`` and ``/cluster/apply``.
+    """The body of ``POST /cluster/plan`` and ``POST /cluster/apply``.
 
-    ``op`` is one of ``OPERATIONS``; ``node`` is the number of a data or meta registration, ``to`` the data node that
-    takes the place of ``node`` (``replace``). ``duration``: how long a pause lasts, such as ``4h``.
+    ``op`` is one of ``OPERATIONS``, and ``node`` is the ID of the node to operate on. For ``replace``, ``to`` is the
+    data node that replaces ``node``. For ``pause``, ``duration`` is the length of the pause, such as ``4h``.
     """
 
     op: str
@@ -62,13 +62,13 @@ class OperationRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class StoredShards(msgspec.Struct, frozen=True):
-    """The shards that data nodes report: sizes by node that answered, and the nodes that did not."""
+    """The shard sizes reported by each reachable data node, and the IDs of the unreachable data nodes."""
 
     by_node: dict[int, SizesAnswer]
     down: frozenset[int]
 
     def shard_bytes(self) -> dict[int, int]:
-        """Bytes of each shard, as its largest replica has them."""
+        """Return the size in bytes of each shard's largest replica."""
         found: dict[int, int] = {}
         for answer in self.by_node.values():
             for shard_id, size in answer.sizes.items():
@@ -77,7 +77,7 @@ class StoredShards(msgspec.Struct, frozen=True):
 
 
 class Registrations(msgspec.Struct, frozen=True):
-    """The registrations of one node; None for a role that it does not have. ``left``: it stored points once."""
+    """A node's registration for each role, or None. ``left`` is True if its data role has been removed."""
 
     uuid: str
     meta: MetaNode | None
@@ -87,7 +87,7 @@ class Registrations(msgspec.Struct, frozen=True):
 
 
 class _Part(msgspec.Struct):
-    """The shards of one data node: ids of those it owns and copies, and how many leave it."""
+    """The IDs of the shards that a data node owns or is receiving, and the number of shards moving off the node."""
 
     owned: set[int] = msgspec.field(default_factory=set)
     incoming: set[int] = msgspec.field(default_factory=set)
@@ -95,7 +95,7 @@ class _Part(msgspec.Struct):
 
 
 class ShardOperations:
-    """Carries out the operations that are requested at one node."""
+    """Executes the node operations that are submitted to this node."""
 
     def __init__(self, node: LocalNode, detector: FailureDetector, membership: Admission) -> None:
         self._node = node
@@ -105,7 +105,7 @@ class ShardOperations:
     # --- progress
 
     async def nodes(self) -> list[dict[str, Any]]:
-        """Every node with its shards and state, as plain values."""
+        """Return a JSON-serializable row for each node, with its state and shard counts."""
         state, stored = self._node.metadata.state, await self.stored_shards()
         parts = _parts(state)
         dropped = {place.shard.id for entry in state.dropped for place in lookups.shards_of(entry.content)}
@@ -147,7 +147,7 @@ class ShardOperations:
         }
 
     async def moves(self) -> list[dict[str, Any]]:
-        """Every assigned copy with the progress that its receiver reports (``MoveProgress.as_row``)."""
+        """Return each pending shard transfer with the progress that its target reports (``MoveProgress.as_row``)."""
         state = self._node.metadata.state
         assigned = [(place, one) for place in lookups.stored_shards(state) for one in place.shard.incoming]
         receivers = sorted({one.node for _, one in assigned})
@@ -174,7 +174,7 @@ class ShardOperations:
         ]
 
     def _silence(self, data_id: int) -> str:
-        """The reason why a receiver makes no progress; empty while it answers."""
+        """Return an error message if a transfer's target node is unreachable, and an empty string otherwise."""
         return f"data node {data_id} does not answer" if self._detector.is_down(data_id) else ""
 
     async def _progress_of(self, state: MetaState, data_id: int) -> list[dict[str, Any]]:
@@ -185,11 +185,11 @@ class ShardOperations:
             raw = await self._node.peers.call(peer.tcp_addr, "GET", "/internal/transfers", timeout_s=_ASK_TIMEOUT_S)
             return decode_json(raw, list[dict[str, Any]])
         except (DSDBError, msgspec.MsgspecError):
-            # The copy goes on, or waits until that node is back; it is shown without details.
+            # The transfer continues, or waits for the node to recover. It is listed without progress details.
             return []
 
     async def stored_shards(self) -> StoredShards:
-        """The shards that all data nodes report, asked at the same time."""
+        """Fetch the shard sizes from all reachable data nodes concurrently."""
         nodes = self._node.metadata.state.data_nodes
         answers = await asyncio.gather(*(self._sizes_at(node) for node in nodes if not self._detector.is_down(node.id)))
         by_node = {data_id: answer for data_id, answer in answers if answer is not None}
@@ -204,7 +204,10 @@ class ShardOperations:
     # --- plans
 
     async def plan(self, request: OperationRequest) -> dict[str, Any]:
-        """The effect of an operation now, as plain values. Raises NotFound, RequestError, NoLeader; changes nothing."""
+        """Return the JSON-serializable plan of an operation without applying it.
+
+        Raises NotFound, RequestError or NoLeader.
+        """
         await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
         stored = await self.stored_shards()
         return self._document(request, self._plan(request, stored), stored)
@@ -223,7 +226,7 @@ class ShardOperations:
         if registrations.data is None:
             if request.op != "remove" and not (request.op == "replace" and registrations.left):
                 raise _stores_nothing(request.node)
-            # No shard has to move any more; only its vote may be left to remove.
+            # No shards remain to be moved. At most, the node still has to be removed as a voter.
             return move_plans.MovePlan(refusals=refusals)
         data_id = registrations.data.id
         match request.op:
@@ -269,7 +272,7 @@ class ShardOperations:
         }
 
     def _notes(self, request: OperationRequest, down: frozenset[int]) -> list[str]:
-        """What does not work while a paused node is away."""
+        """Return warnings about what will be unavailable while a paused node is down."""
         if request.op != "pause":
             return []
         registrations = self._registrations(request.node)
@@ -279,7 +282,7 @@ class ShardOperations:
         return [*([alone] if alone else ()), *votes]
 
     def _leaving(self, request: OperationRequest) -> list[tuple[Node, str]]:
-        """The registrations that an operation removes at its end."""
+        """Return the registrations that an operation removes when it completes."""
         if request.op not in ("remove", "replace"):
             return []
         found = self._registrations(request.node)
@@ -287,7 +290,7 @@ class ShardOperations:
         return [(one, role) for one, role in roles if one is not None]
 
     def _votes_left(self, request: OperationRequest) -> int:
-        """How many meta nodes remain after an operation."""
+        """Return the number of meta nodes that remain after an operation."""
         leaving = sum(1 for _, role in self._leaving(request) if role == "meta")
         return len(self._node.metadata.state.meta_nodes) - leaving
 
@@ -297,7 +300,7 @@ class ShardOperations:
         return size_bytes / ((answer.rate_bytes_per_s if answer is not None else 0) or _ASSUMED_BYTES_PER_S)
 
     def _registrations(self, number: int) -> Registrations:
-        """The registrations of the node that has or had this number, for either role. Raises NotFound."""
+        """Return all registrations of the node that has, or previously had, the given ID. Raises NotFound."""
         state = self._node.metadata.state
         everyone: tuple[Node | Tombstone, ...] = (*state.nodes, *state.tombstones)
         uuid = next((one.uuid for one in everyone if one.id == number), None)
@@ -318,7 +321,7 @@ class ShardOperations:
         return data.id
 
     def _vote_refusals(self, registrations: Registrations, down: frozenset[int]) -> list[str]:
-        """Reasons why the cluster needs the node's vote. ``down``: data nodes that did not answer just now."""
+        """Return the reasons why the node cannot be removed as a voter. ``down`` lists unreachable data nodes."""
         meta, voters = registrations.meta, tuple(one.tcp_addr for one in self._node.metadata.state.meta_nodes)
         if meta is None:
             return []
@@ -332,16 +335,16 @@ class ShardOperations:
     # --- execution
 
     async def apply(self, request: OperationRequest) -> dict[str, Any]:
-        """Begin the operation that ``plan`` shows; ``remove`` also removes the node once no shard is left on it.
+        """Start or resume an operation. ``remove`` also removes the node once it has no shards left.
 
-        The answer is that of ``plan`` with ``done``: whether nothing is left to do, not even waiting for copies. Raises
-        MembershipRefused where the plan has refusals, and the errors of metadata changes.
+        Returns the result of ``plan`` plus ``done``, which is True if no work or transfers remain. Raises
+        MembershipRefused if the plan is rejected, or any error of a metadata change.
         """
         for _ in range(_ATTEMPTS - 1):
             try:
                 return await self._apply(request)
             except MetaRefused as error:
-                # Another operation, or a job of the leader, changed the metadata first: plan again.
+                # Another operation or a leader job changed the metadata concurrently, so plan again.
                 log.info("shard operation planned again", op=request.op, node=request.node, reason=error.message)
         return await self._apply(request)
 
@@ -361,9 +364,10 @@ class ShardOperations:
         return {**document, "done": done}
 
     async def _mark(self, request: OperationRequest) -> None:
-        """Record a pause, or whether the node gives its shards away: after a crash, too, it gets no new ones then.
+        """Record a node's paused or draining state in the metadata, so that the state survives a crash.
 
-        Where it serves again, moves of its shards to others are cancelled; "cancel" also cancels those to it.
+        If the node stops draining, transfers of its shards to other nodes are cancelled. ``cancel`` also cancels
+        transfers to the node.
         """
         metadata = self._node.metadata
         if request.op in ("pause", "resume"):
@@ -374,7 +378,8 @@ class ShardOperations:
         if request.op == "rebalance" or (data := self._registrations(request.node).data) is None:
             return
         drains, leaves = request.op in ("drain", "remove", "replace"), request.op in ("remove", "replace")
-        # The leader removes a node whose shards have moved (``dsdbd.services.placement.removals``), but no older one.
+        # The leader removes a drained node (``dsdbd.services.placement.removals``), but older versions do not support
+        # this.
         leaves = leaves and metadata.state.feature_level >= 2
         if (data.draining, data.leaves) != (drains, leaves):
             await metadata.propose(SetDraining(data.id, draining=drains, leaves=leaves))
@@ -384,7 +389,7 @@ class ShardOperations:
             await metadata.propose(CancelMoves(node_id=data.id))
 
     async def _is_done(self, request: OperationRequest, stored: StoredShards) -> bool:
-        """Whether the copies of an operation have ended; if so, a node to be removed is removed now."""
+        """Return True if an operation's transfers have finished, and if so, remove any node that is to be removed."""
         state = self._node.metadata.state
         incoming = [one for place in lookups.stored_shards(state) for one in place.shard.incoming]
         if request.op == "rebalance":
@@ -402,34 +407,37 @@ class ShardOperations:
         return True
 
     def _holds_nothing(self, data: DataNode, stored: StoredShards) -> bool:
-        """Whether no shard needs a node's disk any more; a dead node is not waited for."""
+        """Return True if a node has no shards or hints that are still needed. A dead node's files are ignored."""
         if lookups.shards_owned(self._node.metadata.state, data.id):
             return False
         answer = stored.by_node.get(data.id)
         if answer is None:
             return is_dead(self._detector.down_for_s(data.id))
-        # Files of a moved shard stay until an owner has confirmed that it holds all of their rows.
+        # The files of a moved shard are retained until an owner confirms that it has all their rows.
         return not (answer.kept_bytes or answer.sizes.keys() & self._node.shards.all().keys())
 
     async def _remove_registrations(self, request: OperationRequest) -> None:
-        """Remove both registrations, first that of the data node: a vote without points is a plain meta node."""
+        """Remove a node's registrations, data role first, because a node that is only a meta node is still valid."""
         for node, role in self._leaving(request):
             try:
                 await self._membership.leave(encode(LeaveRequest(node.id, role)), forwarded=False)
             except (MembershipRefused, MetaRefused):
-                # The leader removes such nodes, too, and may have been first.
+                # The leader also removes drained nodes, and may already have removed this node.
                 await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
                 if (node.id, role) in ((one.id, left) for one, left in self._leaving(request)):
                     raise
 
 
 def is_dead(down_since_s: float | None) -> bool:
-    """Whether a node counts as lost for ever; ``down_since_s``: as FailureDetector.down_for_s, None while it is up."""
+    """Return True if a node has been down long enough to be considered permanently lost.
+
+    ``down_since_s`` is the result of ``FailureDetector.down_for_s``, which is None while the node is up.
+    """
     return down_since_s is not None and down_since_s >= _DEAD_S
 
 
 def _parts(state: MetaState) -> dict[int, _Part]:
-    """The shards by data node; copies include those of dropped shards."""
+    """Return the shard assignments of each data node. Transfers of dropped shards are included."""
     parts: defaultdict[int, _Part] = defaultdict(_Part)
     for place in lookups.all_shards(state):
         for owner in place.shard.owners:
@@ -442,7 +450,7 @@ def _parts(state: MetaState) -> dict[int, _Part]:
 
 
 def _serving(state: MetaState, data_id: int) -> MetaState:
-    """The metadata as if the node had never been drained."""
+    """Return the metadata as it would be if the node were not draining."""
     if not any(node.id == data_id and node.draining for node in state.data_nodes):
         return state
     nodes = tuple(replace(node, draining=False) if node.id == data_id else node for node in state.data_nodes)
@@ -452,7 +460,7 @@ def _serving(state: MetaState, data_id: int) -> MetaState:
 def _plan_add(
     state: MetaState, sizes: dict[int, int], down: frozenset[int], data_id: int, closed: tuple[int, ...]
 ) -> move_plans.MovePlan:
-    """Moves the missing replicas that the node can take, then its share of the others."""
+    """Plan the moves to a new node: first missing replicas that it can host, then its share of the other shards."""
     missing = move_plans.plan_restore(state, sizes, down, closed=closed)
     wanted = [
         (move, size)

@@ -1,6 +1,7 @@
-"""Pauses for maintenance: a node may be away for a while, and nothing is copied, replaced or reported because of it.
+"""Maintenance pauses, during which a node can be down without triggering re-replication, replacement or alerts.
 
-Pure. The end of a pause is in the metadata (``paused_until_ns``), so it ends by itself.
+The end time is stored in the metadata (``paused_until_ns``), so a pause expires automatically. This module performs no
+I/O.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 
 
 def pause_s(text: str) -> float:
-    """The length of a pause. Raises RequestError."""
+    """Parse and validate a pause duration, and return it in seconds. Raises RequestError."""
     try:
         seconds = parse_duration(text)
     except ValueError as error:
@@ -35,7 +36,7 @@ def pause_s(text: str) -> float:
 
 
 def time_left(seconds: float) -> str:
-    """The rest of a pause for people, such as ``3h20m``."""
+    """Format the remaining time of a pause for display, such as ``3h20m``."""
     if seconds < 60:
         return f"{math.ceil(seconds)}s"
     text = format_duration(60 * math.ceil(seconds / 60)).removesuffix("0s")
@@ -43,7 +44,7 @@ def time_left(seconds: float) -> str:
 
 
 def only_here(state: MetaState, data_id: int, down: Collection[int]) -> str:
-    """The sentence about shards that nobody can read while a data node is away; empty where there are none."""
+    """Return a warning about shards that are unreadable while a data node is down, or an empty string."""
     found = [
         place.shard.id
         for place in lookups.all_shards(state)

@@ -1,4 +1,4 @@
-"""Progress of copying shards to this node, for SHOW REPAIRS, the shell and /health. Pure."""
+"""The progress of incoming shard transfers, for SHOW REPAIRS, the CLI and /health. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ CANCELLED = "cancelled"
 
 
 class MoveProgress(msgspec.Struct):
-    """The progress of one copy; ``replaces``: the owner whose place this node takes, 0 where a replica is added."""
+    """The progress of one shard transfer. ``replaces`` is the owner being replaced, or 0 for an added replica."""
 
     shard_id: int
     database: str
@@ -26,18 +26,18 @@ class MoveProgress(msgspec.Struct):
     ended_ns: int = 0
     error: str = ""
     phases_s: dict[str, float] = msgspec.field(default_factory=dict)
-    """Seconds of each phase: ``waiting`` for other copies, ``listing``, ``files``, ``comparing``, ``completing``."""
+    """The seconds spent in each phase: ``waiting``, ``listing``, ``files``, ``comparing`` and ``completing``."""
     _phase: str = WAITING
     _phase_s: float = 0.0
 
     def enter(self, phase: str, now_s: float) -> None:
-        """End the present phase and begin another."""
+        """Record the duration of the current phase, and start the given phase."""
         if self._phase_s:
             self.phases_s[self._phase] = self.phases_s.get(self._phase, 0.0) + now_s - self._phase_s
         self._phase, self._phase_s = phase, now_s
 
     def as_row(self) -> dict[str, Any]:
-        """The progress as plain values, for JSON and for tables."""
+        """Return the progress as a dictionary, for JSON output and tables."""
         return {
             "shard": self.shard_id,
             "database": self.database,

@@ -1,8 +1,8 @@
-"""Copies shards to this node: one copy for every shard whose ``incoming`` names it in the metadata.
+"""Receives shard transfers: copies every shard whose ``incoming`` list in the metadata includes this node.
 
-Segment files come first, from one owner; then the rows that the owners have beyond them, until this node misses none;
-then one command makes this node an owner. Writes reach it all the while. The metadata alone say which copies to make,
-so an interrupted one continues with the next attempt, here or after a start.
+A transfer first copies the segment files from one owner, then pulls any missing rows from the owners, and finally
+proposes a command that makes this node an owner. The node receives new writes throughout. The metadata alone determines
+which transfers run, so an interrupted transfer resumes on the next attempt, even after a restart.
 """
 
 from __future__ import annotations
@@ -49,16 +49,16 @@ if TYPE_CHECKING:
 log = structlog.get_logger("transfer")
 _BARRIER_TIMEOUT_S = 5.0
 _COMPARE_AGAIN_S = 0.3
-"""Pause between two comparisons of a copy that still misses rows."""
+"""The delay between comparisons while a new replica is still incomplete."""
 _COMPARISONS = 20
-"""Comparisons in a row that find missing rows, after which the copy starts again with the files."""
+"""The maximum number of unsuccessful comparisons before a transfer restarts from the file copy phase."""
 _FREE_SPACE_CHECK_S = 1.0
 _RECENT = 50
-"""Ended copies that are still shown."""
+"""The number of finished transfers that are still reported."""
 
 
 class ShardReceiver:
-    """The copies that one node receives. Use it on the event loop."""
+    """Runs a node's incoming shard transfers. Must be used on the event loop."""
 
     def __init__(
         self,
@@ -69,7 +69,10 @@ class ShardReceiver:
         puller: Puller,
         takeovers: PendingTakeovers,
     ) -> None:
-        """``clock`` observes the versions of received rows, so that later writes of this node are newer."""
+        """Initialize the receiver.
+
+        ``clock`` observes the versions of received rows, so that this node's later writes have higher versions.
+        """
         self._node = node
         self._storage = storage
         self._detector = detector
@@ -82,7 +85,7 @@ class ShardReceiver:
         self._takeover = TakeoverRunner(node, detector, self._sync, takeovers)
         self._changed = asyncio.Event()
         self._peer_back = asyncio.Event()
-        """Set, and replaced by a new event, when another node is up again: a failed copy may succeed now."""
+        """Set, and then replaced, when a peer becomes reachable again, so that failed transfers are retried."""
         self._slots = asyncio.Semaphore(self._config.max_shards)
         self._receiving = gentle_threads(self._config.max_shards, "dsdb-copy")
         self._tasks: dict[int, asyncio.Task[None]] = {}
@@ -96,15 +99,15 @@ class ShardReceiver:
         detector.on_serving(self._on_peer_back)
 
     def progress(self) -> list[dict[str, Any]]:
-        """Copies that run or ended recently, as plain values (``MoveProgress.as_row``)."""
+        """Return the progress of running and recently finished transfers (``MoveProgress.as_row``)."""
         return [one.as_row() for one in (*self._running.values(), *self._recent)]
 
     def copied_bytes(self) -> int:
-        """Bytes received so far by the copies that run."""
+        """Return the number of bytes that the running transfers have received so far."""
         return sum(one.done_bytes for one in self._running.values())
 
     def problems(self) -> list[str]:
-        """Warnings for /health: copies that make no progress, and takeovers that wait for former owners."""
+        """Return /health warnings for stalled transfers and for takeovers that are waiting for previous owners."""
         waiting = [
             f"shard {shard_id} is not read from this node yet: too few of its former owners answer, and what they "
             "confirmed last may be missing here"
@@ -117,11 +120,11 @@ class ShardReceiver:
         ]
 
     def wake(self) -> None:
-        """Start the copies that waited for the storage to open, or for an older copy to be handed over."""
+        """Start any transfers that were waiting for storage to open or for an outdated shard to be handed over."""
         self._changed.set()
 
     async def run(self) -> None:
-        """Make the copies that the metadata assign to this node; runs until cancelled."""
+        """Run the shard transfers that the metadata assigns to this node, until cancelled."""
         await self._remove_leftovers()
         try:
             async with asyncio.TaskGroup() as group:
@@ -142,17 +145,17 @@ class ShardReceiver:
             await self._takeover.close()
 
     def _wanted(self) -> dict[int, ShardPlace]:
-        """The shards to copy by id, the newest times first, because queries ask for them most."""
+        """Return the shards to receive, keyed by ID. The newest shards come first, because they are queried most."""
         node = self._node
         if node.data_id is None or self._storage.opened is None:
             return {}
         arriving = lookups.shards_arriving(node.metadata.state, node.data_id)
-        # A new replica must not inherit the rows of an older copy.
+        # A new replica must not inherit rows from an outdated local shard.
         places = [place for place in arriving if place.shard.id not in self._storage.losses.older]
         return {place.shard.id: place for place in sorted(places, key=lambda place: -place.group.end_ns)}
 
     async def _end_copy(self, shard_id: int) -> None:
-        """End a copy that the metadata no longer assign to this node: it is complete, or was cancelled."""
+        """Stop a transfer that is no longer in the metadata, because it has completed or was cancelled."""
         task = self._tasks.pop(shard_id)
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
@@ -172,11 +175,11 @@ class ShardReceiver:
         self._recent.append(progress)
 
     async def _remove_leftovers(self) -> None:
-        """Remove the partial files of copies that are no longer assigned."""
+        """Remove the partial files of transfers that are no longer assigned to this node."""
         if self._node.data_id is None or self._storage.opened is None:
             return
         try:
-            # A node that has just started may hold old metadata, which must not decide what is removed.
+            # Refresh the metadata first, because it may be stale after a restart.
             await self._node.metadata.barrier(_BARRIER_TIMEOUT_S)
             wanted = frozenset(self._wanted())
             await asyncio.to_thread(remove_leftovers, self._node.config.data.dir, wanted.__contains__)
@@ -184,7 +187,7 @@ class ShardReceiver:
             log.info("partial files of former copies not removed yet", reason=str(error))
 
     async def _copy_until_done(self, place: ShardPlace) -> None:
-        """Copy one shard, again after each failure, until it is complete; cancelled with the assignment."""
+        """Transfer one shard, retrying until it completes. The task is cancelled if the assignment is removed."""
         node, shard_id = self._node, place.shard.id
         assert node.data_id is not None
         arrival = next(one for one in place.shard.incoming if one.node == node.data_id)
@@ -199,7 +202,8 @@ class ShardReceiver:
         self._running[shard_id] = progress
         failures = 0
         while True:
-            # Read before the attempt, so that a node which comes back during it ends the pause.
+            # Capture the event before the attempt, so that a peer that recovers during the attempt cuts the backoff
+            # short.
             peer_back, full = self._peer_back, False
             progress.enter(WAITING, self._now_s())
             try:
@@ -210,7 +214,7 @@ class ShardReceiver:
                 reason, full = str(error), isinstance(error, DiskFull)
                 log.warning("shard cannot be copied yet", shard=shard_id, reason=reason, failures=failures)
             except Exception:
-                # A failure of one copy must end neither the others nor the daemon.
+                # A failure in one transfer must not stop other transfers or the daemon.
                 reason = "a defect of dsdbd; the log has the details"
                 log.exception("internal error in a shard copy", shard=shard_id)
             failures += 1
@@ -222,9 +226,9 @@ class ShardReceiver:
     async def _wait_to_retry(
         self, peer_back: asyncio.Event, pause_s: float, progress: MoveProgress, *, full: bool
     ) -> bool:
-        """Wait before the next attempt; True, and at once, when there is reason to believe that it succeeds.
+        """Wait for the backoff delay, but return True early if a retry is now likely to succeed.
 
-        The reason is that another node is up again, or where the disk was ``full``, that it has space.
+        That is the case if a peer has become reachable again, or if the disk was ``full`` and now has space.
         """
         until_s = self._now_s() + pause_s
         while (left_s := until_s - self._now_s()) > 0:
@@ -243,11 +247,12 @@ class ShardReceiver:
         peer_back, self._peer_back = self._peer_back, asyncio.Event()
         peer_back.set()
         for one in self._running.values():
-            # Copies that are comparing drop their error as well; the next comparison reports it again if it persists.
+            # Also clear the errors of transfers that are comparing. The next comparison reports any error that
+            # persists.
             one.error = ""
 
     async def _copy_shard(self, place: ShardPlace, progress: MoveProgress) -> None:
-        """Copy the files, pull the missing rows, become an owner. Raises DSDBError and OSError."""
+        """Copy a shard's files, pull the missing rows, and become an owner. Raises DSDBError or OSError."""
         store = self._store()
         key = key_of(place)
         replica = await asyncio.to_thread(store.make_replica, key, place.group.start_ns, place.group.end_ns)
@@ -259,7 +264,8 @@ class ShardReceiver:
         progress.enter(COMPARING, self._now_s())
         await self._compare(place, progress)
         progress.enter("completing", self._now_s())
-        # A crash before this command repeats the comparison; after it, the next start removes the partial files.
+        # After a crash before this command, the comparison is repeated. After a later crash, startup removes the
+        # partial files.
         await self._node.metadata.propose(CompleteMove(place.shard.id, progress.to_node))
 
     # --- files
@@ -267,7 +273,7 @@ class ShardReceiver:
     async def _copy_files(
         self, store: Store, key: ShardKey, replica: Replica, work: Workspace, progress: MoveProgress
     ) -> None:
-        """Copy the files from the first owner that sends them; raises the error of the last where none does."""
+        """Copy a shard's files from the first owner that can send them. If all fail, raise the last error."""
         place = self._place(key.shard_id)
         failure: DSDBError = ShardUnavailable(f"shard {key.shard_id} has no owner")
         for source in copy_sources(place.shard, self._detector.down()):
@@ -308,7 +314,7 @@ class ShardReceiver:
                         part, digest = await self._fetch(peer.tcp_addr, listing, index, work, progress)
                         if adopting is not None:
                             await adopting
-                        # The next file is received meanwhile.
+                        # Add this file to the shard while the next file is being received.
                         adopting = asyncio.create_task(
                             asyncio.to_thread(_adopt, replica, work, source, entry, part, digest)
                         )
@@ -317,13 +323,14 @@ class ShardReceiver:
                 if adopting is not None:
                     await adopting
             if tombstones:
-                # After the files, because each tombstone records which of them hold rows it hides.
+                # Apply tombstones after the files, because each tombstone records which files contain the rows it
+                # masks.
                 await asyncio.to_thread(store.delete, key, tombstones)
 
     async def _fetch(
         self, address: str, listing: Listing, index: int, work: Workspace, progress: MoveProgress
     ) -> tuple[Path, bytes]:
-        """Receive one listed file: its path, and the digest of its bytes."""
+        """Download one listed file, and return its path and digest."""
         entry, source = listing.files[index], progress.from_node
         if not has_room(work.directory, entry.size_bytes, self._node.config.data.reserve_bytes):
             raise DiskFull(f"no room for {entry.size_bytes} bytes of shard {progress.shard_id} in {work.directory}")
@@ -343,10 +350,10 @@ class ShardReceiver:
     # --- missing rows
 
     async def _compare(self, place: ShardPlace, progress: MoveProgress) -> None:
-        """Pull the rows that the owners hold beyond the files, until this node may count as an owner.
+        """Pull the rows that were not in the copied files, until this node qualifies as an owner.
 
-        Older rows are compared with all owners first, at the same time. The newest rows come last and take a moment, so
-        that hardly any write falls between them and the change of owners.
+        Older rows are first compared with all owners concurrently. The newest rows are pulled last, which is fast, so
+        few writes arrive between that pull and the ownership change.
         """
         bounds: dict[int, int] = {}
         failure: DSDBError | None = None
@@ -402,11 +409,11 @@ class ShardReceiver:
 
 
 def _adopt(replica: Replica, work: Workspace, source: int, entry: FileEntry, part: Path, digest: bytes) -> None:
-    """Make a received file part of the shard, and record that. Raises ShardUnavailable, OSError.
+    """Add a received file to the shard and record that it was added. Raises ShardUnavailable or OSError.
 
-    The file is read from its first row to its last, unless ``digest``, of the received bytes, is the one for which the
-    owner knows the digests of the rows. A file that arrived unchanged and is damaged was damaged at the owner: its rows
-    come from other owners, when replicas are compared.
+    All rows of the file are read, unless the owner sent row digests for a file with the same ``digest``. A file that
+    was transferred intact but is corrupt was already corrupt on the owner. It is discarded, and its rows are pulled
+    from other owners during the comparison.
     """
     try:
         replica.adopt(entry.measurement, part, sums_of(entry, digest))

@@ -33,11 +33,12 @@ _BARRIER_TIMEOUT_S = 5.0
 
 
 class ShardCleanup:
-    """Removes the files of shards that were dropped for good, and of those that moved to other nodes.
+    """Removes the files of shards that were permanently dropped or have moved to other nodes.
 
-    A node that has just started may hold metadata older than its shards, so nothing is removed before a barrier has
-    shown that the metadata are current. Files of a moved shard go only after an owner has confirmed that it holds all
-    of their rows. Shards that the metadata never knew are set aside. After a crash the next run removes the rest.
+    After a restart, the metadata may be older than the local shards, so nothing is removed until a barrier confirms
+    that the metadata is current. A moved shard's files are removed only after an owner confirms that it has all their
+    rows. Shards that never appeared in the metadata are quarantined. After a crash, the next run removes the remaining
+    files.
     """
 
     def __init__(self, node: LocalNode, storage: LocalStore, detector: FailureDetector) -> None:
@@ -48,11 +49,11 @@ class ShardCleanup:
         self._waiting = 0
         self._late_runs = 0
         self._moved: dict[int, int] = {}
-        """Shards that moved away, each with the index of the metadata by which this node noticed."""
+        """The shards that have moved away, each with the metadata index at which this node noticed the move."""
         node.metadata.on_change(lambda _: self._changed.set())
 
     async def run(self) -> None:
-        """Remove files after every change of the metadata; runs until cancelled."""
+        """Remove obsolete shard files after every metadata change, until cancelled."""
         # Shards may have been dropped while this node was down.
         self._changed.set()
         while True:
@@ -66,14 +67,15 @@ class ShardCleanup:
             except NoLeader:
                 await self._run_again_in(_RETRY_S)
             except (DSDBError, OSError) as error:
-                # The files stay, and the next run tries again.
+                # The files remain, and the next run retries.
                 log.error("cannot remove files of dropped or moved shards", reason=str(error))
                 await self._run_again_in(_RETRY_S)
 
     async def _next_run(self) -> None:
-        """Wait for the next change of the metadata; after shards were removed, also for some time to pass.
+        """Wait for the next metadata change, or for a timeout if shards were removed recently.
 
-        A write that this node had begun to store when it ceased to be an owner creates the shard again.
+        The extra runs are needed because a write that was in progress when this node lost ownership recreates the
+        shard.
         """
         try:
             async with asyncio.timeout(_LATE_RUN_S if self._late_runs else None):
@@ -102,9 +104,10 @@ class ShardCleanup:
             log.info("files of dropped shards removed", shards=removed)
 
     def _is_stored(self, key: ShardKey) -> bool:
-        """Whether a shard, live or dropped, is in the newest metadata: shards are created while files are removed.
+        """Return True if a shard's files must be retained because the shard is live or restorable.
 
-        So are those that a recovery of the metadata may have lost: their files are the only trace of them.
+        The check uses the latest metadata, because shards can be created during cleanup. Shards that a metadata
+        recovery may have lost are also retained, because their files are the only record of them.
         """
         place = self._node.shards.get(key.shard_id)
         if place is None:
@@ -112,12 +115,12 @@ class ShardCleanup:
         return key_of(place) == key
 
     def _was_never_known(self, key: ShardKey) -> bool:
-        """Return True if the metadata is older than a shard, so that nobody can have dropped the shard."""
+        """Return True if the metadata predates a shard, which therefore cannot have been dropped."""
         place = self._node.shards.get(key.shard_id)
         return key.shard_id > self._node.metadata.state.max_shard_id if place is None else key_of(place) != key
 
     async def _remove_moved(self) -> None:
-        """Remove the files of moved shards whose rows an owner holds."""
+        """Remove the files of moved shards once a current owner has all their rows."""
         store = self._storage.opened
         if store is None or not self._moved_away(store):
             self._waiting = 0
@@ -130,7 +133,7 @@ class ShardCleanup:
                 continue
             changes = shard.changes
             if await is_held_by_an_owner(self._node, self._detector, shard_id, index, changes):
-                # Checked again by the newest metadata: the shard may have come back meanwhile.
+                # The removal rechecks the latest metadata, because the shard may have moved back to this node.
                 gone = await asyncio.to_thread(self._remove_confirmed, store, shard, changes)
                 removed += gone
                 if gone:
@@ -143,7 +146,7 @@ class ShardCleanup:
             await self._run_again_in(_BACKOFF.pause_s(self._waiting))
 
     def _remove_confirmed(self, store: Store, shard: Shard, changes: int) -> int:
-        """Remove a moved shard, or set it aside if it has corrupt files, which the owner could not pull; blocks."""
+        """Remove a moved shard, or quarantine it if it has corrupt files that the owner could not pull. Blocks."""
         keeps = self._keeps_all_but(shard, changes)
         if not shard.has_quarantined_files() or keeps(shard.key):
             return store.retain(keeps)
@@ -152,14 +155,14 @@ class ShardCleanup:
         return 1
 
     def _moved_away(self, store: Store) -> dict[int, int]:
-        """Shards with files on this node that it neither owns nor copies, by its metadata."""
+        """Return the shards that have local files but that this node neither owns nor is receiving."""
         node, index = self._node, self._node.metadata.state.index
         held = {shard.shard_id for shard in store.shards()} if node.data_id is not None else set()
         self._moved = {shard_id: self._moved.get(shard_id, index) for shard_id in held & node.shards.elsewhere()}
         return self._moved
 
     def _keeps_all_but(self, shard: Shard, changes: int) -> Callable[[ShardKey], bool]:
-        """A test for shards to keep: every other one, and this one if it changed since ``changes`` or came back."""
+        """Return a predicate that retains all other shards, and ``shard`` only if it has changed or moved back."""
 
         def keeps(key: ShardKey) -> bool:
             if key.shard_id != shard.shard_id or shard.changes != changes:

@@ -1,12 +1,13 @@
-"""The takeover of a shard: pull the last writes of its former owners when this node becomes an owner.
+"""Shard takeover: pulls the last writes from the previous owners when this node becomes an owner.
 
-A coordinator with old metadata sends writes to the former owners, and these confirm them until they have the new
-metadata themselves. Writes confirmed after this node's last comparison exist there only. So the new owner pulls from
-the former owners once more, with the metadata that made it an owner: a node that has these confirms nothing as a former
-owner. Until then this node answers nothing about the shard, so that no answer misses points.
+A coordinator with stale metadata sends writes to the previous owners, which acknowledge them until they apply the new
+metadata. Writes acknowledged after this node's last comparison exist only on those nodes. The new owner therefore pulls
+from the previous owners once more, and requires them to have applied the ownership change, after which a replaced owner
+acknowledges no more writes. Until that pull completes, this node does not serve the shard, so results are never
+incomplete.
 
-After a crash during a takeover the rows are still at the former owner, which keeps its files until an owner has
-confirmed that it holds all of them.
+After a crash during a takeover, the rows are still on the previous owner, which retains its files until a current owner
+confirms that it has all of them.
 """
 
 from __future__ import annotations
@@ -35,14 +36,17 @@ if TYPE_CHECKING:
 log = structlog.get_logger("transfer")
 _Result = TypeVar("_Result")
 _FORMER_OWNER_TIMEOUT_S = 10.0
-"""A former owner that fails for so long is not waited for: rows that it alone holds come when it is back. For writes
-that a majority confirmed there is no such limit."""
+"""How long a takeover waits for a failing previous owner.
+
+Rows that exist only on that owner are pulled when it recovers. The timeout does not apply to writes that a majority
+acknowledged.
+"""
 _RETRY_S = 0.1
 _OVERDUE_RETRY_S = 1.0
 
 
 class TakeoverRunner:
-    """Runs the pending takeovers of one node; use it on the event loop."""
+    """Runs a node's pending shard takeovers. Must be used on the event loop."""
 
     def __init__(self, node: LocalNode, detector: FailureDetector, sync: ShardSync, pending: PendingTakeovers) -> None:
         self._node = node
@@ -52,9 +56,9 @@ class TakeoverRunner:
         node.metadata.on_change(self._on_metadata)
 
     def prepare(self, shard: Shard, replaces: int, since_versions: Mapping[int, int]) -> None:
-        """Register a takeover; call it before proposing the metadata that make this node an owner.
+        """Register a takeover. Call this before proposing the command that makes this node an owner.
 
-        ``since_versions``: for each owner the version below which this node holds its rows.
+        ``since_versions`` maps each owner to the version below which this node already has its rows.
         """
         takeover = self._pending.by_shard.setdefault(shard.id, PendingTakeover(shard, replaces, since_versions))
         if takeover.task is None:
@@ -62,7 +66,7 @@ class TakeoverRunner:
             takeover.shard, takeover.replaces, takeover.since_versions = shard, replaces, since_versions
 
     async def close(self) -> None:
-        """Cancel the takeovers that run."""
+        """Cancel all running takeovers."""
         tasks = [takeover.task for takeover in self._pending.by_shard.values() if takeover.task is not None]
         for task in tasks:
             task.cancel()
@@ -105,7 +109,7 @@ class TakeoverRunner:
             await asyncio.sleep(_OVERDUE_RETRY_S if takeover.overdue else _RETRY_S)
 
     def _is_complete(self, shard_id: int, takeover: PendingTakeover) -> bool:
-        """Whether this node holds every write that the former owners confirmed, or no longer needs to."""
+        """Return True if this node has every write that the previous owners acknowledged, or is no longer an owner."""
         state = self._node.metadata.state
         place = lookups.find_shard(state, shard_id)
         if place is None or self._node.data_id not in place.shard.owners:
@@ -117,7 +121,7 @@ class TakeoverRunner:
         )
 
     async def _sync_missing(self, shard_id: int, takeover: PendingTakeover) -> None:
-        """Pull from the reachable former owners that are not synced yet."""
+        """Pull from each reachable previous owner that has not been synced yet."""
         state, down = self._node.metadata.state, self._detector.down()
         place = lookups.find_shard(state, shard_id)
         asked = [
@@ -140,7 +144,7 @@ class TakeoverRunner:
 
 
 async def from_each(asked: Mapping[int, Awaitable[_Result]]) -> tuple[dict[int, _Result], DSDBError | None]:
-    """Await one call for each owner at the same time; returns the results, and the error of one that failed."""
+    """Await one call per owner concurrently, and return the successful results and the last error, if any."""
     results = await asyncio.gather(*asked.values(), return_exceptions=True)
     found: dict[int, _Result] = {}
     failure: DSDBError | None = None

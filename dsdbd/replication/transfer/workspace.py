@@ -1,7 +1,7 @@
-"""The files of an unfinished copy on disk: the partial file, and the list of files that are part of the shard already.
+"""The on-disk state of an unfinished shard transfer: partial files, and the list of files already added.
 
-They lie in the shard's directory under a temporary name, and are removed with the shard. Losing them costs only time: a
-file copied twice holds the same rows, and the comparison at the end of a copy finds missing ones.
+The state is stored in a temporary subdirectory of the shard, and is removed with the shard. Losing it only costs time:
+copying a file twice is harmless, and the comparison at the end of a transfer finds any missing rows.
 """
 
 from __future__ import annotations
@@ -27,18 +27,18 @@ _TAKEN_FILE = "taken.json"
 _PART_SUFFIX = ".part"
 
 AdoptedFile = tuple[int, str, str, int]
-"""Data node id of the source, measurement, name, size in bytes."""
+"""The source data node ID, measurement, file name and size in bytes of a transferred file."""
 
 
 class Workspace:
-    """The working directory of one copy; every method blocks and raises OSError."""
+    """The working directory of one shard transfer. Methods that access the disk block and can raise OSError."""
 
     def __init__(self, shard_directory: Path) -> None:
         self.directory = shard_directory / WORK_DIR
         self._adopted: set[AdoptedFile] = set()
 
     def open(self) -> None:
-        """Create the directory, or continue with that of an earlier run."""
+        """Create the working directory, or load the state of an earlier attempt."""
         durable_files.make_dirs(self.directory)
         try:
             stored = decode_json((self.directory / _TAKEN_FILE).read_bytes(), list[AdoptedFile])
@@ -47,16 +47,16 @@ class Workspace:
         self._adopted = set(stored)
 
     def is_adopted(self, source: int, entry: FileEntry) -> bool:
-        """Whether a file is part of the shard already."""
+        """Return True if a file has already been added to the shard."""
         return (source, entry.measurement, entry.name, entry.size_bytes) in self._adopted
 
     def mark_adopted(self, source: int, entry: FileEntry) -> None:
-        """Record that a file is part of the shard; after a crash before this it is copied again."""
+        """Record that a file has been added to the shard. After a crash before this call, the file is copied again."""
         self._adopted.add((source, entry.measurement, entry.name, entry.size_bytes))
         durable_files.write_atomic(self.directory / _TAKEN_FILE, msgspec.json.encode(sorted(self._adopted)))
 
     def partial_path(self, source: int, entry: FileEntry) -> Path:
-        """The path that collects the bytes of a file."""
+        """Return the path to which a file is downloaded."""
         name = f"{source}/{entry.measurement}/{entry.name}/{entry.size_bytes}"
         return self.directory / (hashlib.blake2b(name.encode(), digest_size=16).hexdigest() + _PART_SUFFIX)
 
@@ -69,13 +69,13 @@ class Workspace:
 
 
 def remove_leftovers(data_dir: Path, is_wanted: Callable[[int], bool]) -> int:
-    """Remove the directories of unwanted copies, by shard id; returns of how many shards. Raises OSError."""
+    """Remove the working directories of abandoned transfers, and return how many were removed. Raises OSError."""
     removed = 0
     for directory in data_dir.glob(f"*/*/*/{WORK_DIR}"):
         shard = directory.parent
         if shard.name.isdecimal() and not is_wanted(int(shard.name)):
             shutil.rmtree(directory, ignore_errors=True)
-            # The shard's directory is empty where no file was ever made part of it.
+            # The shard directory is empty if no file was ever added to the shard.
             with contextlib.suppress(OSError):
                 shard.rmdir()
             removed += 1

@@ -1,1 +1,1 @@
-"""Jobs of the leader that decide where replicas and votes are, and which nodes leave the cluster."""
+"""Leader jobs that place replicas, choose Raft voters and remove drained nodes from the cluster."""

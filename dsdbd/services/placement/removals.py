@@ -1,4 +1,4 @@
-"""Removes nodes from the cluster whose shards have moved: the end of ``dsdb node remove`` and ``replace``."""
+"""Removes drained nodes from the cluster, which is the last step of ``dsdb node remove`` and ``replace``."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _INTERVAL_S = 2.0
 
 
 class Removals(LeaderJob):
-    """The node that took the order need not wait for its end, and its crash does not stop the removal."""
+    """The leader job that completes node removals, even if the node that accepted the request has crashed."""
 
     name = "removals"
     _counters = ("nodesRemoved",)
@@ -32,7 +32,7 @@ class Removals(LeaderJob):
         super().__init__(node, detector, _INTERVAL_S)
 
     def has_work(self) -> bool:
-        """Whether a node that is to leave owns no shard any more."""
+        """Return True if a node that is marked for removal no longer owns any shards."""
         return bool(self._ready())
 
     def _ready(self) -> list[int]:
@@ -41,7 +41,7 @@ class Removals(LeaderJob):
         return [node_id for node_id in leaving if not lookups.shards_owned(state, node_id)]
 
     async def run_once(self) -> None:
-        """Remove the nodes that nothing needs; one whose vote the cluster cannot spare stays until it can."""
+        """Remove drained nodes. A voter that is needed for quorum remains until it can be removed safely."""
         ready = self._ready()
         self._told = {node_id: reason for node_id, reason in self._told.items() if node_id in ready}
         for node_id in ready:

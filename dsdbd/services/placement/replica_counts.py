@@ -1,4 +1,4 @@
-"""Compares the number of replicas of each shard with the replication factor of its policy. Pure."""
+"""Compares each shard's replica count with the replication factor of its retention policy. Performs no I/O."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ _SMALL_FACTOR = 10
 
 
 def replication_to_raise(state: MetaState, cap: int) -> RaiseReplication | None:
-    """The command that raises automatic replication factors to the number of data nodes; None while none is lower.
+    """Return the command that raises automatic replication factors to the number of data nodes, if needed.
 
-    ``cap`` bounds the factor, 0 does not.
+    ``cap`` is the maximum replication factor, or 0 for no limit.
     """
     copies = min(len(state.data_nodes), cap) if cap else len(state.data_nodes)
     behind = any(
@@ -35,7 +35,7 @@ def replication_to_raise(state: MetaState, cap: int) -> RaiseReplication | None:
 
 
 def dead_receivers(state: MetaState, gone: Collection[int]) -> list[int]:
-    """Those of the nodes ``gone`` that are to receive replicas; other nodes must take them."""
+    """Return the nodes in ``gone`` that are targets of shard transfers, which must be reassigned."""
     if not gone:
         return []
     receivers = {arrival.node for place in lookups.stored_shards(state) for arrival in place.shard.incoming}
@@ -43,12 +43,11 @@ def dead_receivers(state: MetaState, gone: Collection[int]) -> list[int]:
 
 
 def has_missing_copies(state: MetaState, gone: Collection[int], closed: Collection[int] = ()) -> bool:
-    """Whether a plan to restore replicas may find something to do, with the nodes ``gone`` taken for lost.
+    """Return True if a re-replication plan may have work to do, treating the nodes in ``gone`` as lost.
 
-    ``closed``: other nodes that take no replicas now.
-
-    A shard that misses a replica, or has one on a node that leaves, counts where another node can receive one, or a
-    draining owner may drop its own because enough others exist. So a cluster in which nothing can be done rests.
+    ``closed`` lists other nodes that currently accept no new replicas. A shard that is under-replicated, or has a
+    replica on a departing node, counts only if another node can receive a replica, or if a draining owner can drop its
+    replica because enough others exist. The job therefore stays idle if no action is possible.
     """
     draining = {node.id for node in state.data_nodes if node.draining}
     leaving = {*gone} | draining
@@ -72,7 +71,7 @@ def has_missing_copies(state: MetaState, gone: Collection[int], closed: Collecti
 
 
 def has_surplus_copies(state: MetaState, whole: Collection[int]) -> bool:
-    """Whether a shard has more replicas on ``whole`` nodes (``move_plans.plan_surplus``) than its policy asks for."""
+    """Return True if a shard has more replicas on the up-to-date nodes in ``whole`` than its replication factor."""
     return any(
         len(place.shard.owners) > place.policy.replica_n
         and not place.shard.incoming
@@ -82,9 +81,10 @@ def has_surplus_copies(state: MetaState, whole: Collection[int]) -> bool:
 
 
 def has_crowded_copies(state: MetaState, down: Collection[int], closed: Collection[int] = ()) -> bool:
-    """Whether a replica shares a zone although another zone has fewer of its shard, and a node that takes replicas.
+    """Return True if a shard's replicas can be spread more evenly across zones.
 
-    Shards with an owner that is down wait for it, as in ``move_plans.plan_spread``.
+    That requires a zone with fewer replicas of the shard and a node that accepts new replicas. Shards with an
+    unreachable owner are skipped, as in ``move_plans.plan_spread``.
     """
     if not zones.are_set(state.data_nodes):
         return False
@@ -107,14 +107,14 @@ def has_crowded_copies(state: MetaState, down: Collection[int], closed: Collecti
 
 
 def room_for_moves(state: MetaState, down: Collection[int], per_node: int = RESTORES_PER_NODE) -> int:
-    """How many more replicas may be assigned; bounded, so that assignments can change when the cluster does."""
+    """Return how many more transfers may be assigned. The limit lets later assignments adapt to cluster changes."""
     taking = sum(1 for node in state.data_nodes if not node.draining and node.id not in down)
     under_way = sum(len(place.shard.incoming) for place in lookups.stored_shards(state))
     return max(0, taking * per_node - under_way)
 
 
 def next_copies(sizes: Sequence[int], room: int) -> int:
-    """How many of the planned copies, of these sizes, to assign now: as many as have room, or more small ones."""
+    """Return how many planned transfers to assign now: ``room``, or more if their ``sizes`` are small."""
     total, count = 0, 0
     for size_bytes in sizes[: room * _SMALL_FACTOR]:
         total += size_bytes

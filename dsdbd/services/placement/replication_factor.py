@@ -1,4 +1,4 @@
-"""Keeps the number of replicas of each shard at its replication factor, after nodes or the factor changed."""
+"""Keeps each shard's replica count at its replication factor when nodes or the replication factor change."""
 
 from __future__ import annotations
 
@@ -26,17 +26,20 @@ log = structlog.get_logger("replication")
 _INTERVAL_S = 5.0
 _LEAST_INTERVAL_S = 0.2
 _MAX_REMOVALS = 100
-"""Surplus replicas removed in one run: their nodes go on serving while they compare and remove them."""
+"""The maximum number of surplus replicas removed per run, so that their nodes can continue to serve requests."""
 _DRAIN_GRACE_S = 30.0
-"""The command that drains a node assigns its replicas itself; those that are left, because the cluster changed
-meanwhile, are assigned here."""
+"""How long this job holds off after a drain starts.
+
+The drain operation assigns new replicas itself. This job assigns any that remain because the cluster changed in the
+meantime.
+"""
 
 
 class ReplicationFactor(LeaderJob):
-    """``[cluster] restore-grace``: assigns replicas in the metadata; the receiving nodes copy them.
+    """The leader job that assigns missing replicas in the metadata. The target nodes then copy the shards.
 
-    The number of replicas under way is bounded, so that a cluster which changes again does not have to undo old
-    assignments. After a change of the leader the grace of a node that is down begins again.
+    The number of concurrent transfers is limited, so that few assignments have to be undone if the cluster changes
+    again. A node is treated as lost after ``[cluster] restore-grace``, a period that restarts when the leader changes.
     """
 
     name = "replication"
@@ -46,7 +49,7 @@ class ReplicationFactor(LeaderJob):
         self._storage = storage
         self._repair = repair
         self._grace_s = node.config.cluster.restore_grace_s
-        # With a short grace an administrator expects to see the effect soon.
+        # Check more often if the grace period is short, because the administrator then expects a prompt effect.
         interval_s = _INTERVAL_S if not self._grace_s else max(_LEAST_INTERVAL_S, min(_INTERVAL_S, self._grace_s / 4))
         super().__init__(node, detector, interval_s)
         self._cap = node.config.meta.retention_autocreate_max_replicas
@@ -54,7 +57,7 @@ class ReplicationFactor(LeaderJob):
         self._told: tuple[str, ...] = ()
 
     def has_work(self) -> bool:
-        """Whether a replication factor is to be raised, or a shard has too few or too many replicas."""
+        """Return True if a replication factor must be raised, or replicas must be added, removed or moved."""
         self._note_drains()
         state = self._node.metadata.state
         gone, closed, down = self._lost_nodes(), self._closed_nodes(), self._detector.down()
@@ -78,7 +81,7 @@ class ReplicationFactor(LeaderJob):
                 log.warning("replicas reassigned: the receiving node is lost", data_node=node_id)
         if not self._may_assign():
             return
-        # Each step with the metadata as the one before left them.
+        # Each step rereads the metadata, which the previous step may have changed.
         if replica_counts.has_missing_copies(self._node.metadata.state, self._lost_nodes(), self._closed_nodes()):
             await self._assign_copies()
         if replica_counts.has_surplus_copies(self._node.metadata.state, self._complete_nodes()):
@@ -87,7 +90,7 @@ class ReplicationFactor(LeaderJob):
             await self._move_apart()
 
     async def _remove_surplus(self) -> None:
-        """Remove replicas beyond the replication factor; each node deletes its files when an owner holds all points."""
+        """Remove replicas beyond the replication factor. A node deletes its files once an owner has all its points."""
         sizes = await self._sizes()
         state = self._node.metadata.state
         plan = move_plans.plan_surplus(state, sizes, self._complete_nodes())
@@ -98,7 +101,7 @@ class ReplicationFactor(LeaderJob):
         log.info("surplus replicas removed", copies=len(freed), waiting=len(plan.removals) - len(freed))
 
     async def _assign_copies(self) -> None:
-        """Assign missing replicas to nodes, as many as may be under way."""
+        """Assign missing replicas to nodes, up to the limit on concurrent transfers."""
         sizes = await self._sizes()
         state, down, gone = self._node.metadata.state, self._detector.down(), self._lost_nodes()
         room = replica_counts.room_for_moves(state, down)
@@ -121,7 +124,7 @@ class ReplicationFactor(LeaderJob):
                 self.counters["copiesGivenUp"] += 1
 
     async def _move_apart(self) -> None:
-        """Move replicas that share a zone although they need not, one for each node at a time."""
+        """Move replicas that unnecessarily share a zone, with at most one transfer per node at a time."""
         state, down = self._node.metadata.state, self._detector.down()
         if not (room := replica_counts.room_for_moves(state, down, per_node=1)):
             return
@@ -137,7 +140,7 @@ class ReplicationFactor(LeaderJob):
             log.info("replicas move to other zones", copies=len(ordered.moves), waiting=waiting)
 
     async def _sizes(self) -> dict[int, int]:
-        """Bytes of each shard, as the fullest replica has them; nodes that do not answer are left out."""
+        """Return the size in bytes of each shard's largest replica, ignoring nodes that are unreachable."""
         down = self._detector.down()
         asked = [node for node in self._node.metadata.state.data_nodes if node.id not in down]
         sizes: dict[int, int] = {}
@@ -153,7 +156,7 @@ class ReplicationFactor(LeaderJob):
             return {}
 
     def _complete_nodes(self) -> frozenset[int]:
-        """Data nodes that answer, do not drain, and whose replicas equal those of all other owners."""
+        """Return the data nodes that are reachable, are not draining, and have up-to-date replicas."""
         node = self._node
         staying = {node.id for node in node.metadata.state.data_nodes if not node.draining}
         found = {node_id for node_id in staying if self._detector.is_clean(node_id)}
@@ -162,9 +165,9 @@ class ReplicationFactor(LeaderJob):
         return frozenset(found)
 
     def _lost_nodes(self) -> frozenset[int]:
-        """Data nodes that have been down for longer than the grace; none where the grace has no end.
+        """Return the data nodes that have been down for longer than ``restore-grace``, unless that is disabled.
 
-        It begins at the end of a pause.
+        For a paused node, the grace period starts when the pause ends.
         """
         detector, now_ns = self._detector, self._node.clock.now_ns()
         if not self._grace_s:
@@ -187,7 +190,7 @@ class ReplicationFactor(LeaderJob):
         self._drained_since_s = {node_id: self._drained_since_s.get(node_id, now_s) for node_id in draining}
 
     def _may_assign(self) -> bool:
-        """Whether no drain has just begun: its command is assigning replicas, and the two would collide."""
+        """Return False if a drain has just started, because its replica assignments would conflict with this job's."""
         now_s = asyncio.get_running_loop().time()
         return all(now_s - since_s >= _DRAIN_GRACE_S for since_s in self._drained_since_s.values())
 

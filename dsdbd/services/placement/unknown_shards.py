@@ -1,9 +1,9 @@
-"""Restores the points of shards that the metadata has not known since ``dsdbd recover``.
+"""Restores the points of shards that are missing from the metadata after ``dsdbd recover``.
 
-The surviving node may have missed the newest shards (``meta.recovery``). A node that returns still has their files. It
-writes their rows and tombstones into the current shards, each with its original version, and then removes the files.
-Every former owner does so, and repeating it after a crash changes nothing. Until then, the ``recovery`` health check
-lists the shards and the command that brings them back.
+The surviving node may not have known about the newest shards (``meta.recovery``). A node that rejoins still has their
+files. It writes their rows and tombstones into the current shards with their original versions, and then removes the
+files. Every previous owner does this, and the process is safe to repeat after a crash. Until it completes, the
+``recovery`` health check lists the shards and the command that restores them.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _MAX_SUGGESTED_REPLICAS = 3
 
 
 class _Rejection(NamedTuple):
-    """Why a retention policy rejected points of a shard; ``expired``: its duration is the cause."""
+    """The reason why a retention policy rejected a shard's points. ``expired`` is True if they were too old."""
 
     reason: str
     expired: bool
@@ -53,7 +53,7 @@ class _Rejection(NamedTuple):
 
 
 class UnknownShards:
-    """Finds such shards on this node and writes their points again. Use it on the event loop."""
+    """Rewrites the points of local shards that a metadata recovery lost. Must be used on the event loop."""
 
     def __init__(self, node: LocalNode, storage: LocalStore, writer: PointsWriter, deleter: Deleter) -> None:
         self._node = node
@@ -65,7 +65,7 @@ class UnknownShards:
         node.health.register_warnings("recovery", self._problems)
 
     async def run(self) -> None:
-        """Write the points of every shard whose retention policy exists; runs until cancelled."""
+        """Rewrite the points of each lost shard whose retention policy exists, until cancelled."""
         while True:
             await asyncio.sleep(until_beat_s(_LOOK_S))
             for shard in self._found():
@@ -98,7 +98,7 @@ class UnknownShards:
         self._rejections.pop(shard.shard_id, None)
         # The time range of the shard group matters only for digests.
         replica = store.make_replica(shard.key, 0, 1)
-        # Another former owner may have missed a delete, and write the deleted rows again.
+        # Another previous owner may have missed a delete, and could rewrite the deleted rows.
         tombstones = await asyncio.to_thread(replica.tombstones)
         await self._deleter.restore(policy, tombstones)
         reasons: list[str] = []
@@ -138,7 +138,7 @@ class UnknownShards:
             )
 
     def _advice(self, shard: Shard) -> str:
-        """Return what happens to the points of a shard next, or the commands that bring them back."""
+        """Return a message with the restore status of a lost shard, or the commands that restore its points."""
         state = self._node.metadata.state
         target = _target_of(state, shard.key)
         rejection = self._rejections.get(shard.shard_id)
@@ -170,7 +170,7 @@ class UnknownShards:
 
 
 def _target_of(state: MetaState, key: ShardKey) -> tuple[str, RetentionPolicy] | None:
-    """Return the database name and the retention policy that take the points of a shard; None if there is none."""
+    """Return the database name and retention policy to restore a shard's points into, or None if there is none."""
     for database in state.databases.values():
         for policy in database.policies.values():
             if stored_names(database.name, policy) == (key.database, key.policy):
@@ -181,7 +181,10 @@ def _target_of(state: MetaState, key: ShardKey) -> tuple[str, RetentionPolicy] |
 
 
 def _create_statement(state: MetaState, key: ShardKey, *, autogen: bool) -> str:
-    """Return the InfluxQL that creates a shard's retention policy; ``autogen``: CREATE DATABASE creates that one."""
+    """Return the InfluxQL that creates a shard's retention policy.
+
+    ``autogen`` indicates that CREATE DATABASE automatically creates the ``autogen`` retention policy.
+    """
     database = quote_identifier(key.database)
     statements = [] if key.database in state.databases else [f"CREATE DATABASE {database}"]
     if not (statements and autogen and key.policy == AUTOGEN):

@@ -1,4 +1,4 @@
-"""Keeps the best voters among the nodes that may vote; ``meta.placement.votes`` chooses them."""
+"""Keeps the Raft voter set optimal, using the selection rules in ``meta.placement.votes``."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ log = structlog.get_logger("services")
 _INTERVAL_S = 1.0
 _OFFER_TIMEOUT_S = 10.0
 _UNFIT_S = 60.0
-"""Pause after a node could not take a vote."""
+"""How long a node is excluded from promotion after an attempt to make it a voter has failed."""
 
 
 class Votes(LeaderJob):
-    """Gives and takes votes, one at a time."""
+    """The leader job that promotes and demotes Raft voters, one at a time."""
 
     name: ClassVar[str] = "votes"
     _counters: ClassVar[tuple[str, ...]] = ("given", "taken")
@@ -38,11 +38,11 @@ class Votes(LeaderJob):
         self._unfit_until_s: dict[str, float] = {}
 
     def has_work(self) -> bool:
-        """Whether another node should vote; judged by what this node knows."""
+        """Return True if the voter set should change, based on this node's view of the cluster."""
         return self._next_change() is not None
 
     async def run_once(self) -> None:
-        """Make the next change."""
+        """Promote or demote the next node."""
         change, raft = self._next_change(), self._voters.led()
         if change is None or raft is None:
             return
@@ -60,7 +60,7 @@ class Votes(LeaderJob):
             await self._node.peers.call(address, "POST", "/cluster/vote", offer, timeout_s=_OFFER_TIMEOUT_S)
             await self._voters.give_vote(address)
         except DSDBError:
-            # Another node may take the vote meanwhile.
+            # Exclude this node for a while, so that another node can be promoted instead.
             self._unfit_until_s[address] = asyncio.get_running_loop().time() + _UNFIT_S
             raise
 
@@ -69,7 +69,7 @@ class Votes(LeaderJob):
         if raft is None or self._voters.are_changing or state.feature_level < 2:
             self._away_since_s.clear()
             return None
-        # Votes and registrations may still use the old address of a node.
+        # The Raft configuration and the registrations may still use a node's previous address.
         status, current = raft.status(), node.peers.current
         voters = {current(one) for one in status.voters}
         own = node.addresses.tcp
@@ -78,7 +78,7 @@ class Votes(LeaderJob):
         now_s, now_ns = asyncio.get_running_loop().time(), node.clock.now_ns()
         candidates = []
         for one in state.meta_nodes:
-            # A voter counts as there when Raft reaches it, whatever else the machine answers.
+            # A voter counts as available if Raft can reach it, regardless of what the failure detector reports.
             address = current(one.tcp_addr)
             is_paused = now_ns < one.paused_until_ns
             may_take_one = (
