@@ -135,11 +135,11 @@ class Backups:
         except DSDBError as error:
             code, report = 1, error.message
         except OSError as error:
-            code, report = 1, f"the program cannot be started: {error.strerror}"
+            code, report = 1, f"cannot start the backup command: {error.strerror}"
         if code == 0:
             log.info("backup complete", destination=self._shown, report=_summary(report))
             return ""
-        problem = f"\n{report}".rpartition("\nbackup: ")[2].strip() or f"the program ended with {code}"
+        problem = f"\n{report}".rpartition("\nbackup: ")[2].strip() or f"the backup command exited with status {code}"
         log.error("backup failed", reason=problem)
         return problem[:_MAX_PROBLEM_CHARACTERS]
 
@@ -148,7 +148,7 @@ def _require_directory(path: Path) -> None:
     """Raise StartError if the destination directory does not exist or its disk is not mounted."""
     refuse_unmounted([path])
     if not path.is_dir():
-        raise StartError(f"there is no directory {path}: mount its disk, or make it")
+        raise StartError(f"directory {path} does not exist: mount its disk, or create it")
 
 
 async def _run(words: list[str]) -> tuple[int, str]:

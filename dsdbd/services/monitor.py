@@ -56,7 +56,7 @@ class Monitor:
     def _obstacle(self) -> str:
         """Return the reason to skip the current sample, or an empty string."""
         if not self._node.metadata.has_leader():
-            return "the metadata have no leader"
+            return "the meta nodes have no leader"
         if any(self._node.disks.is_short(name) for name in ("data", "wal")):
             return "a disk is full"
         return self._storage.waiting

@@ -220,7 +220,7 @@ class Subscriptions:
             body = await self._loop.run_in_executor(self._threads, request_bodies, taken)
             return await self._post(destination, body)
         except TimeoutError:
-            return f"no answer within {self._settings.http_timeout_s:g}s"
+            return f"no response within {self._settings.http_timeout_s:g}s"
         except (aiohttp.ClientError, OSError, ValueError) as error:
             return str(error) or type(error).__name__
 

@@ -253,8 +253,8 @@ class HintedHandoff:
                     (
                         owner,
                         (
-                            f"data node {owner} is missing writes for shards {shards} that no hints cover; anti-entropy "
-                            "will repair them"
+                            f"data node {owner} is missing writes for shards {shards} and has no hints for them; "
+                            "anti-entropy will repair the shards"
                         ),
                     )
                 )

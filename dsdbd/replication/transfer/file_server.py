@@ -200,7 +200,7 @@ class _FileReader:
                 self._file = self._path.open("rb", buffering=0)
             data = self._file.read(min(PIECE_BYTES, end - self._at))
             if not data:
-                raise OSError(f"{self._path} is shorter than it was")
+                raise OSError(f"{self._path} was truncated while it was being read")
             self._at += len(data)
             self._digest.update(data)
             return data

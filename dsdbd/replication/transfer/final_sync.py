@@ -80,7 +80,7 @@ class FinalSync:
         await reach_index(self._node, request.index, _METADATA_TIMEOUT_S)
         place = lookups.find_shard(metadata.state, request.shard_id)
         if place is None or self._node.data_id not in place.shard.owners:
-            raise ShardUnavailable(f"this node is no owner of shard {request.shard_id}")
+            raise ShardUnavailable(f"this node is not an owner of shard {request.shard_id}")
         task = self._pulls.get(request)
         if task is None:
             for ended in [one for one, pull in self._pulls.items() if pull.done()]:

@@ -175,7 +175,7 @@ class ShardOperations:
 
     def _silence(self, data_id: int) -> str:
         """Return an error message if a transfer's target node is unreachable, and an empty string otherwise."""
-        return f"data node {data_id} does not answer" if self._detector.is_down(data_id) else ""
+        return f"data node {data_id} is unreachable" if self._detector.is_down(data_id) else ""
 
     async def _progress_of(self, state: MetaState, data_id: int) -> list[dict[str, Any]]:
         peer = lookups.data_node(state, data_id)
@@ -214,7 +214,7 @@ class ShardOperations:
 
     def _plan(self, request: OperationRequest, stored: StoredShards) -> move_plans.MovePlan:
         if request.op not in OPERATIONS:
-            raise RequestError(f'"{request.op}" is no operation; write one of {", ".join(OPERATIONS)}')
+            raise RequestError(f'unknown operation "{request.op}"; must be one of {", ".join(OPERATIONS)}')
         state, sizes, down = self._node.metadata.state, stored.shard_bytes(), stored.down
         closed = closed_nodes(self._node, self._detector)
         if request.op == "rebalance":
@@ -237,7 +237,10 @@ class ShardOperations:
             case "drain" | "remove":
                 plan = move_plans.plan_drain(state, sizes, down, data_id, closed=closed)
                 if len(state.data_nodes) == 1:
-                    refusals = (f"data node {data_id} is the only one: its points would have nowhere to go", *refusals)
+                    refusals = (
+                        f"data node {data_id} is the only data node, so its shards cannot be moved elsewhere",
+                        *refusals,
+                    )
             case _:
                 return move_plans.MovePlan()
         return plan._replace(refusals=(*plan.refusals, *refusals))
@@ -305,7 +308,7 @@ class ShardOperations:
         everyone: tuple[Node | Tombstone, ...] = (*state.nodes, *state.tombstones)
         uuid = next((one.uuid for one in everyone if one.id == number), None)
         if uuid is None:
-            raise NotFound(f"node {number} not found: SHOW SERVERS lists the numbers")
+            raise NotFound(f"node {number} not found: SHOW SERVERS lists the node IDs")
         return Registrations(
             uuid,
             next((one for one in state.meta_nodes if one.uuid == uuid), None),
@@ -326,11 +329,11 @@ class ShardOperations:
         if meta is None:
             return []
         if len(voters) == 1:
-            return [f"node {meta.id} is the only one with the metadata: the cluster would end"]
+            return [f"node {meta.id} is the only meta node, and the cluster cannot run without it"]
         silent = {one.tcp_addr for one in self._node.metadata.state.data_nodes if one.id in down}
         silent |= self._detector.down_reasons().keys()
         loss = vote_loss(voters, frozenset(voters) - silent, meta.tcp_addr)
-        return [] if loss is None else [f"without meta node {meta.id} the metadata could not change: {loss}"]
+        return [] if loss is None else [f"without meta node {meta.id}, the metadata could not be changed: {loss}"]
 
     # --- execution
 
@@ -480,8 +483,8 @@ def _pause_refusals(state: MetaState, request: OperationRequest) -> tuple[str, .
     pauses.pause_s(request.duration)
     if state.feature_level >= 2:
         return ()
-    return ("a node of an earlier version is left, which knows no pauses: upgrade all nodes first",)
+    return ("some nodes run an earlier version that does not support pausing; upgrade all nodes first",)
 
 
 def _stores_nothing(number: int) -> RequestError:
-    return RequestError(f"node {number} stores no points: it has nothing to give or to take")
+    return RequestError(f"node {number} is not a data node, so shards cannot be moved to or from it")

@@ -26,11 +26,11 @@ def pause_s(text: str) -> float:
     try:
         seconds = parse_duration(text)
     except ValueError as error:
-        raise RequestError(f'a pause cannot last "{text}": {error}') from None
+        raise RequestError(f'invalid pause duration "{text}": {error}') from None
     if not 0 < seconds <= MAX_PAUSE_S:
         raise RequestError(
-            f'a pause cannot last "{text}": at most {time_left(MAX_PAUSE_S)}, as others keep what a node misses only '
-            "for so long; drain or remove one that is away for longer"
+            f'invalid pause duration "{text}": must be positive and at most {time_left(MAX_PAUSE_S)}, because '
+            "hints are retained only for a limited time; drain or remove a node that will be down for longer"
         )
     return seconds
 
@@ -52,4 +52,4 @@ def only_here(state: MetaState, data_id: int, down: Collection[int]) -> str:
     ]
     if not found:
         return ""
-    return f"while data node {data_id} is away nobody can read shards {shard_list(found)}: no other owner answers"
+    return f"while data node {data_id} is down, shards {shard_list(found)} cannot be read: no other owner is reachable"

@@ -109,8 +109,10 @@ class ShardReceiver:
     def problems(self) -> list[str]:
         """Return /health warnings for stalled transfers and for takeovers that are waiting for previous owners."""
         waiting = [
-            f"shard {shard_id} is not read from this node yet: too few of its former owners answer, and what they "
-            "confirmed last may be missing here"
+            (
+                f"this node cannot serve shard {shard_id} yet: too few of the shard's previous owners are reachable, "
+                "so recent writes may be missing"
+            )
             for shard_id in self._takeovers.overdue()
         ]
         return waiting + [
@@ -171,7 +173,7 @@ class ShardReceiver:
             took_s = {f"{phase}_s": round(seconds, 3) for phase, seconds in progress.phases_s.items()}
             log.info("shard copy complete, this node is an owner", shard=shard_id, bytes=progress.total_bytes, **took_s)
         else:
-            progress.state, progress.error = CANCELLED, "the copy is not wanted any more"
+            progress.state, progress.error = CANCELLED, "the transfer is no longer needed"
         self._recent.append(progress)
 
     async def _remove_leftovers(self) -> None:
@@ -215,7 +217,7 @@ class ShardReceiver:
                 log.warning("shard cannot be copied yet", shard=shard_id, reason=reason, failures=failures)
             except Exception:
                 # A failure in one transfer must not stop other transfers or the daemon.
-                reason = "a defect of dsdbd; the log has the details"
+                reason = "internal error in dsdbd; see the daemon log for details"
                 log.exception("internal error in a shard copy", shard=shard_id)
             failures += 1
             self.counters["failures"] += 1
@@ -333,7 +335,9 @@ class ShardReceiver:
         """Download one listed file, and return its path and digest."""
         entry, source = listing.files[index], progress.from_node
         if not has_room(work.directory, entry.size_bytes, self._node.config.data.reserve_bytes):
-            raise DiskFull(f"no room for {entry.size_bytes} bytes of shard {progress.shard_id} in {work.directory}")
+            raise DiskFull(
+                f"not enough disk space for {entry.size_bytes} bytes of shard {progress.shard_id} in {work.directory}"
+            )
         part, done_bytes = work.partial_path(source, entry), progress.done_bytes
 
         async def pace(size_bytes: int) -> None:

@@ -133,8 +133,8 @@ class UnknownShards:
             by_advice.setdefault((shard.key.database, shard.key.policy, self._advice(shard)), []).append(shard.shard_id)
         for (database, policy, advice), shards in by_advice.items():
             yield (
-                f"shards {shard_list(sorted(shards))} of {quote_identifier(database)}.{quote_identifier(policy)} are "
-                f"on this node, but the recovered metadata does not know them. {advice}"
+                f"shards {shard_list(sorted(shards))} of {quote_identifier(database)}.{quote_identifier(policy)} "
+                f"exist on this node but are missing from the recovered metadata. {advice}"
             )
 
     def _advice(self, shard: Shard) -> str:
@@ -164,8 +164,8 @@ class UnknownShards:
                 f"dsdb import, first run: {set_aside}"
             )
         return (
-            f"{reason}. Bring them back with: dsdb -execute {shlex.quote(statement)} "
-            f"(or, if you do not need them: {set_aside})"
+            f"{reason}. Restore them with: dsdb -execute {shlex.quote(statement)} (or, if you do not need them: "
+            f"{set_aside})"
         )
 
 
