@@ -72,7 +72,7 @@ class Backups:
                 log.warning("backup postponed", reason=error.message)
 
     async def _forget(self) -> None:
-        """Forget the last backup if it was this node's, which takes none any more: else it would be late for ever."""
+        """Clear this node's last backup record if it no longer takes backups, so that none is reported overdue."""
         last = self._node.metadata.state.backup
         if last is not None and last.node == self._node.uuid:
             await self._node.metadata.propose(RecordBackup(None, last.begun_ns))

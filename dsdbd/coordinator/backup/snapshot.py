@@ -134,7 +134,7 @@ class BackupSource:
     # --- requests to the owners
 
     async def _post(self, address: str, path: str, body: bytes) -> bytes:
-        """Send a request to an owner, even to one that failed recently: ``_in_order`` puts such owners last."""
+        """Send a request to an owner, even if the owner failed recently. ``_in_order`` ranks such owners last."""
         return await self._node.peers.call(address, "POST", path, body, timeout_s=_TIMEOUT_S, last_resort=True)
 
     async def _complete(self, owner: int, shard_id: int) -> None:

@@ -70,7 +70,7 @@ class ReadRequest(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
 
 
 class WhenBehind(enum.StrEnum):
-    """What an owner does if its replica may be missing points. The value is the query string of the read request."""
+    """The action an owner takes if its replica may be missing points. The value is the request's query string."""
 
     REFUSE = "others=1"
     READ = "repaired=1"
