@@ -214,4 +214,4 @@ class _PartialFile:
 
 
 def _ends_early(address: str) -> PeerUnreachable:
-    return PeerUnreachable(f"no answer from {address}: the file ends in the middle", sent=True)
+    return PeerUnreachable(f"no answer from {address}: the file stream ended unexpectedly", sent=True)
