@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import heapq
 from collections import deque
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 import msgspec
 
@@ -17,12 +17,23 @@ from dsdbd.limits import MAX_SHOWN_QUERY_CHARS, MAX_SLOW_QUERIES
 from dsdbd.text.redaction import redact
 
 if TYPE_CHECKING:
-    from dsdbd.coordinator.reads.running_queries import RunningQuery
+    from collections.abc import Callable
 
 SLOW_S = 0.1
 """Only queries that take longer than this are recorded."""
 _HOUR_S = 3600.0
 _SLICES = 6
+
+
+class FinishedQuery(Protocol):
+    """The attributes of a query that the slow query history records."""
+
+    qid: int
+    text: Callable[[], str]
+    database: str
+    started_s: float
+    user: str
+    address: str
 
 
 class _Kept(NamedTuple):
@@ -47,7 +58,7 @@ class SlowQueries:
         # The last hour overlaps one extra slice, because the current slice is incomplete.
         self._slices: deque[_Slice] = deque(maxlen=_SLICES + 1)
 
-    def add(self, query: RunningQuery, ended: str, now_s: float, now_ns: int) -> None:
+    def add(self, query: FinishedQuery, ended: str, now_s: float, now_ns: int) -> None:
         """Record a finished query if it is among the slowest. The query text is built only in that case."""
         duration_s = now_s - query.started_s
         if duration_s <= SLOW_S:

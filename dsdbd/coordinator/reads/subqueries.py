@@ -7,22 +7,36 @@ many rows holds only a few of them in memory.
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Protocol
 
 from dsdbd import query
 from dsdbd.limits import SLICE_ROWS
 from dsdbd.query import AnswerPart, NestedPlan, PartialCollector, SeriesBlock
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Sequence
+    from asyncio import Future
+    from collections.abc import AsyncGenerator, Callable, Sequence
 
     from dsdbd.coordinator.reads.cancellation import Cancellation
-    from dsdbd.coordinator.reads.select_executor import SelectExecutor
     from dsdbd.query.schema import Schemas
 
 
+class PlanRunner(Protocol):
+    """The operations of a SELECT executor that are needed to evaluate subqueries."""
+
+    @property
+    def work(self) -> Callable[..., Future[Any]]:
+        """A callable that runs a function with the given arguments in a query thread."""
+
+    async def run(self, steps: query.Steps, cancelled: Cancellation) -> AsyncGenerator[AnswerPart, None]:
+        """Execute the steps of a plan, and return a generator of result parts."""
+
+    async def fetch(self, step: query.Fetch, cancelled: Cancellation) -> query.PartialResult | None:
+        """Return the merged partial result of all shards, or None if a node exceeded the step's row limit."""
+
+
 async def parts(
-    reads: SelectExecutor, nested: NestedPlan, schemas: Schemas, cancelled: Cancellation
+    reads: PlanRunner, nested: NestedPlan, schemas: Schemas, cancelled: Cancellation
 ) -> AsyncGenerator[AnswerPart, None]:
     """Yield the result of a plan in parts. Raises RequestError if it needs too many rows in memory."""
     if not nested.inner:
