@@ -1,4 +1,4 @@
-"""Files with the metadata: reads those of a stopped node, and has the cache of a node without a vote."""
+"""Reads the metadata of a stopped node from disk, and manages the metadata cache of a non-voter."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 CACHE_NAME = "metadata.cache"
-"""File with the copy of a node without a vote: a CRC-32 and the encoded state."""
+"""The file in which a non-voter caches the metadata: a CRC-32 followed by the encoded state."""
 
 
 class StoredMetadata(NamedTuple):
-    """The metadata, the addresses of the voters, none on a node without a vote, and the last index of its log."""
+    """The metadata read from disk, with the voters' addresses (empty on a non-voter) and the last log index."""
 
     state: MetaState
     voters: frozenset[str]
@@ -27,7 +27,7 @@ class StoredMetadata(NamedTuple):
 
 
 def read_metadata(meta_dir: Path) -> StoredMetadata:
-    """The newest metadata in a directory; an empty state where there are none. Raises CorruptData, OSError."""
+    """Return the latest metadata in a directory, or an empty state if none. Raises CorruptData, OSError."""
     stored = read_stored(meta_dir / "raft")
     if stored is None:
         return StoredMetadata(read_cache(meta_dir / CACHE_NAME) or MetaState(), frozenset())
@@ -38,7 +38,7 @@ def read_metadata(meta_dir: Path) -> StoredMetadata:
 
 
 def read_cache(path: Path) -> MetaState | None:
-    """The copy of a node without a vote; None where it is missing or damaged, because it can be fetched again."""
+    """Return a non-voter's cached metadata, or None if the cache is missing or corrupt."""
     try:
         raw = path.read_bytes()
         return decode_state(raw[4:]) if zlib.crc32(raw[4:]) == int.from_bytes(raw[:4], "little") else None
@@ -47,6 +47,6 @@ def read_cache(path: Path) -> MetaState | None:
 
 
 def write_cache(path: Path, state: MetaState) -> None:
-    """Replace the copy of a node without a vote. Raises OSError."""
+    """Atomically replace a non-voter's cached metadata. Raises OSError."""
     blob = encode_state(state)
     write_atomic(path, zlib.crc32(blob).to_bytes(4, "little") + blob, mode=0o600)

@@ -1,4 +1,4 @@
-"""Operating system services: clocks, disks, crash-safe files, sockets, certificates, log output, systemd.
+"""Operating system services: clocks, disks, crash-safe files, sockets, certificates, logging and systemd.
 
-Modules here know nothing of the database, so that every other package may use them.
+These modules do not depend on the database, so every other package can use them.
 """

@@ -1,4 +1,4 @@
-"""Wall clock and monotonic clock. Pure modules get the time as an argument; their callers read it from a Clock."""
+"""Wall and monotonic clocks. Pure modules take the time as an argument, which callers read from a Clock."""
 
 from __future__ import annotations
 
@@ -13,47 +13,47 @@ class Clock(Protocol):
     """Interface of a source of wall-clock and monotonic time."""
 
     def now_ns(self) -> int:
-        """Wall-clock time in nanoseconds since 1970-01-01 UTC."""
+        """Return the wall-clock time in nanoseconds since the Unix epoch."""
         ...
 
     def monotonic_s(self) -> float:
-        """Seconds of a clock that never goes back."""
+        """Return the monotonic time in seconds."""
         ...
 
 
 class SystemClock:
-    """Clocks of this machine, with a correction of its wall clock."""
+    """The host's clocks, with an optional correction to the wall clock."""
 
     correction_ns = 0
-    """Offset to the time of most nodes of the cluster, where this machine's wall clock is wrong; else 0."""
+    """The offset to the cluster's agreed time if this host's wall clock is wrong, otherwise 0."""
 
     def now_ns(self) -> int:
-        """Wall-clock time in nanoseconds since 1970-01-01 UTC, corrected where this machine's clock is wrong."""
+        """Return the corrected wall-clock time in nanoseconds since the Unix epoch."""
         return time.time_ns() + self.correction_ns
 
     def machine_ns(self) -> int:
-        """Uncorrected time of this machine's wall clock."""
+        """Return the host's uncorrected wall-clock time in nanoseconds."""
         return time.time_ns()
 
     def monotonic_s(self) -> float:
-        """Seconds of a clock that never goes back."""
+        """Return the monotonic time in seconds."""
         return time.monotonic()
 
 
 def elapsed_s(clock_id: int | None = getattr(time, "CLOCK_BOOTTIME", None)) -> float:
-    """Seconds of a clock that never goes back and also runs while the machine is suspended.
+    """Return the seconds on a monotonic clock that keeps running while the host is suspended.
 
-    ``time.monotonic`` stops during suspension; it is used where the system has no CLOCK_BOOTTIME.
+    Without CLOCK_BOOTTIME, this falls back to ``time.monotonic``, which stops during suspension.
     """
     return time.monotonic() if clock_id is None else time.clock_gettime(clock_id)
 
 
 def until_beat_s(period_s: float) -> float:
-    """Seconds until the monotonic clock shows the next multiple of ``period_s``.
+    """Return the seconds until the monotonic clock reaches the next multiple of ``period_s``.
 
-    All that waits so long between two turns is done together. An idle process then wakes up seldom, and a wake-up takes
-    more processor time than most of what is done in it.
+    Periodic tasks that sleep for this long wake up together. That reduces the wake-ups of an idle process, which cost
+    more CPU time than most of the tasks.
     """
-    # The event loop counts in whole milliseconds, and may be early by one.
+    # The event loop has millisecond resolution and may wake up one millisecond early.
     left_s = period_s - time.monotonic() % period_s + _HALF_MS
     return left_s if left_s > _EARLY_S else left_s + period_s

@@ -1,8 +1,8 @@
-"""Finds the configuration of the node on this machine. Every command of ``dsdbd`` and ``dsdb`` uses ``discover``.
+"""Finds the configuration of the node on this host. Every ``dsdbd`` and ``dsdb`` command uses ``discover``.
 
-The configuration file is the one of ``-config``, otherwise the one of the environment, otherwise that of the packaged
-service. A file /etc/dsdb/NAME.conf belongs to the service NAME, so the variables and options in /etc/default/NAME apply
-to it, including the cluster file. The caller's own flags and variables override them.
+The configuration file is taken from ``-config``, then from the environment, then from the packaged service. A file
+/etc/dsdb/NAME.conf belongs to the service NAME, so the variables and options in /etc/default/NAME apply to it,
+including the cluster file. The caller's own flags and variables override them.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ ACCOUNT = "dsdb"
 PATH_VARIABLES = ("DSDB_CONFIG_PATH", "INFLUXDB_CONFIG_PATH")
 _META_DIR_VARIABLES = ("DSDB_META_DIR", "INFLUXDB_META_DIR")
 _INHERITED_FLAGS = ("cluster", "hostname", "join")
-"""Options of the service that describe the node. Flags for one start, such as -invitation, are not inherited."""
+"""The service options that describe the node. One-time flags such as -invitation are not inherited."""
 _CREDENTIAL_VARIABLES = re.compile(r"AWS_(ACCESS_KEY_ID|PROFILE|SHARED_CREDENTIALS_FILE|WEB_IDENTITY_TOKEN_FILE)")
 
 
@@ -36,12 +36,12 @@ class Service:
 
     @property
     def config_file(self) -> Path:
-        """The configuration file."""
+        """The path of the service's configuration file."""
         return self.root / "etc/dsdb" / f"{self.name}.conf"
 
     @property
     def settings_file(self) -> Path:
-        """The file with the variables and options."""
+        """The path of the file with the service's environment variables and options."""
         return self.root / "etc/default" / self.name
 
     @property
@@ -62,7 +62,7 @@ class Service:
 
 @dataclass(frozen=True)
 class Sources:
-    """Where a node's settings come from. ``variables`` and ``flags`` are the service's, without the caller's own."""
+    """The sources of a node's settings. ``variables`` and ``flags`` come from the service, not from the caller."""
 
     path: Path | None
     service: Service | None = None

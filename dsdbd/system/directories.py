@@ -1,6 +1,6 @@
-"""Start errors of unusable directories: a disk that is not mounted or full, missing permissions.
+"""Startup errors for unusable directories: an unmounted or full disk, or missing permissions.
 
-The stored data are intact in these cases, so no message advises to restore or remove them.
+The stored data is intact in these cases, so no message advises restoring or removing it.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ _QUOTED_PATH = re.compile(r"'(/[^']*)'")
 
 
 def refuse_unmounted(directories: Iterable[Path], fstab: Path = _FSTAB) -> None:
-    """Raise StartError where a directory belongs on a disk that is not mounted, according to ``fstab``.
+    """Raise StartError if a directory belongs on a disk that ``fstab`` lists but that is not mounted.
 
-    In the empty directory below the mount point the daemon would start as a new node, without data.
+    Otherwise the daemon would start as a new, empty node in the directory under the mount point.
     """
     places = list(_mount_points(fstab))
     for directory in directories:
@@ -62,7 +62,7 @@ def refusal(error: BaseException, directories: Collection[Path]) -> StartError |
     cause: BaseException | None = error
     while cause is not None:
         if isinstance(cause, OSError) and cause.errno in _REFUSALS:
-            # Errors of Arrow have the path in their text only.
+            # Arrow errors contain the path only in their message.
             named = _QUOTED_PATH.search(str(cause))
             path = Path(named[1] if named else "")
             for own in directories:
@@ -94,7 +94,7 @@ def _refused(path: Path, own: Path, directories: Iterable[Path], number: int) ->
 
 
 def lock_until_exit(directory: Path) -> None:
-    """Show `dsdb import` that this process uses a directory, if its file system supports locks."""
+    """Lock a directory until the process exits, so that `dsdb import` can tell that it is in use."""
     with contextlib.suppress(OSError):
         descriptor = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
         try:

@@ -24,10 +24,10 @@ def fsync_dir(path: Path) -> None:
 
 @contextlib.contextmanager
 def replacing(path: Path, *, mode: int = 0o640) -> Iterator[Path]:
-    """Yield an empty temporary file to write to; it replaces ``path`` at the end of the block, durable on return.
+    """Yield an empty temporary file that atomically and durably replaces ``path`` at the end of the block.
 
-    A crash before the rename leaves the old file and a ``.tmp`` beside it, which the next call overwrites.
-    Raises OSError; after any exception the temporary file is removed if that is possible.
+    A crash before the rename leaves the old file and a ``.tmp`` file, which the next call overwrites. Raises OSError;
+    after any exception, the temporary file is removed if possible.
     """
     temporary = path.with_name(path.name + TEMPORARY_SUFFIX)
     try:
@@ -51,10 +51,10 @@ def replacing(path: Path, *, mode: int = 0o640) -> Iterator[Path]:
 
 
 def write_atomic(path: Path, chunks: bytes | Iterable[bytes], *, mode: int = 0o640) -> None:
-    """Replace ``path`` by ``chunks``; durable on return.
+    """Atomically and durably replace the contents of ``path`` with ``chunks``.
 
-    A crash before the rename leaves the old file and a ``.tmp`` beside it, which the next call overwrites.
-    Raises OSError; the temporary file is then removed if that is possible.
+    A crash before the rename leaves the old file and a ``.tmp`` file, which the next call overwrites. Raises OSError;
+    the temporary file is then removed if possible.
     """
     with replacing(path, mode=mode) as temporary, temporary.open("wb") as file:
         for chunk in (chunks,) if isinstance(chunks, bytes) else chunks:

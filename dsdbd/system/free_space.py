@@ -1,7 +1,8 @@
-"""Free disk space of a node, and the reserve on each file system that is not available for points.
+"""Tracks a node's free disk space, and the reserve on each file system that points may not use.
 
-Statements that free space need some themselves: a DELETE writes a log record and a file, a DROP an entry of the Raft
-log. So points are refused while there is still space for these statements, and a warning comes long before.
+Statements that free space need some space themselves: a DELETE writes a WAL record and a file, and a DROP writes a Raft
+log entry. Writes are therefore rejected while there is still space for these statements, and a warning is raised well
+before that.
 """
 
 from __future__ import annotations
@@ -17,14 +18,14 @@ from typing import NamedTuple
 from dsdbd.system.clock import until_beat_s
 
 FULL_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT})
-"""``errno`` of a full disk and of an exhausted quota."""
+"""The ``errno`` values for a full disk and an exhausted quota."""
 _REFRESH_S = 1.0
 MIN_RESERVE_BYTES = 16 << 20
-"""Smallest reserve, also of a tiny disk: for some log records, files of deletions and the Raft log."""
+"""The minimum reserve, even on a tiny disk, for some WAL records, tombstone files and the Raft log."""
 _RESERVE_PARTS = 20
-"""The reserve is at most this part of a disk: a card of 2 GB keeps 100 MB."""
+"""The reserve is at most the disk size divided by this value, for example 100 MB on a 2 GB card."""
 _WARNING_PARTS = 20
-"""A warning comes when less than this part of a disk is free, and in any case at twice the reserve."""
+"""The node warns if free space is below the disk size divided by this value, or below twice the reserve."""
 
 
 class Space(NamedTuple):
@@ -35,19 +36,19 @@ class Space(NamedTuple):
 
 
 def reserve_of(total_bytes: int, wanted_bytes: int) -> int:
-    """Bytes of the reserve on a file system: the configured size, or a share of a small disk. Pure."""
+    """Return the reserve in bytes: the configured size, reduced on a small disk. Pure."""
     if not wanted_bytes:
         return 0
     return max(MIN_RESERVE_BYTES, min(wanted_bytes, total_bytes // _RESERVE_PARTS))
 
 
 def warn_below(total_bytes: int, reserve_bytes: int) -> int:
-    """Free space below which the node warns. Pure."""
+    """Return the number of free bytes below which the node warns. Pure."""
     return max(2 * reserve_bytes, total_bytes // _WARNING_PARTS) if reserve_bytes else 0
 
 
 def space_of(path: Path) -> Space:
-    """Free and total space of the file system with ``path``. Raises OSError."""
+    """Return the free and total space of the file system that contains ``path``. Raises OSError."""
     found = os.statvfs(existing_parent(path))
     # File systems reserve some blocks for the superuser.
     free = found.f_bavail if os.geteuid() else found.f_bfree
@@ -55,7 +56,7 @@ def space_of(path: Path) -> Space:
 
 
 class Disk(NamedTuple):
-    """A file system at its last check, and the node's directories on it."""
+    """The last measured state of a file system, and the node's directories on it."""
 
     directories: tuple[Path, ...]
     space: Space
@@ -63,11 +64,11 @@ class Disk(NamedTuple):
 
     @property
     def is_short(self) -> bool:
-        """Whether the free space is below the reserve, so that points are refused."""
+        """Whether the free space is below the reserve, so that writes are rejected."""
         return self.space.free < self.reserve
 
     def __str__(self) -> str:
-        """A sentence about the free space, for the operator."""
+        """Describe the free space for the operator."""
         where, left = ", ".join(map(str, self.directories)), _size(self.space.free)
         if self.is_short:
             return (
@@ -78,9 +79,9 @@ class Disk(NamedTuple):
 
 
 class Disks:
-    """Free space for the directories of a node by name (``meta``, ``data``, ``wal``, ``hh``). Any thread may use it.
+    """Caches the free space of a node's ``meta``, ``data``, ``wal`` and ``hh`` directories. Thread-safe.
 
-    Its values are in memory. ``refresh`` reads them again: once a second, and when points have used up the free space.
+    ``refresh`` updates the cache once a second, and whenever writes appear to have used up the free space.
     """
 
     def __init__(self, directories: Mapping[str, Path], reserve_bytes: int) -> None:
@@ -91,7 +92,7 @@ class Disks:
         self._left: dict[str, int] = {}
 
     def refresh(self) -> None:
-        """Read the free space of every file system. It may block where a disk does not respond."""
+        """Read the free space of every file system. This may block if a disk hangs."""
         found: dict[int, list[str]] = {}
         for name, directory in self._directories.items():
             with contextlib.suppress(OSError):
@@ -111,9 +112,9 @@ class Disks:
             await asyncio.sleep(until_beat_s(_REFRESH_S))
 
     def refusal(self, size_bytes: int, *names: str) -> str:
-        """Why points of this size cannot be stored in these directories; empty when they can.
+        """Reserve space for points in the named directories; return "" on success, or the reason for rejection.
 
-        The points count as stored then. Before it refuses it refreshes, and so may block.
+        The free space is refreshed before rejecting, so the call may block.
         """
         if not self._reserve_bytes or self._take(size_bytes, names):
             return ""
@@ -123,8 +124,8 @@ class Disks:
         return "; ".join(self.problems(*names)) or f"{_size(size_bytes)} of points do not fit on the disk any more"
 
     def _take(self, size_bytes: int, names: tuple[str, ...]) -> bool:
-        # A disk that did not respond yet refuses nothing. The last points before a disk is short may use half of the
-        # reserve, so that large writes are not refused while small ones are accepted.
+        # A disk that has not been measured yet rejects nothing. The last write before the limit may use half of the
+        # reserve, so that large writes are not rejected while small ones are accepted.
         known = [name for name in names if name in self._left]
         if any(self._left[name] < max(0, size_bytes - self.disks[name].reserve // 2) for name in known):
             return False
@@ -133,21 +134,21 @@ class Disks:
         return True
 
     def is_short(self, *names: str) -> bool:
-        """Whether the disk of one of these directories had no space for points at its last check."""
+        """Return True if any of the named directories was on a disk below its reserve at the last check."""
         return any(name in self.disks and self.disks[name].is_short for name in names)
 
     def problems(self, *names: str) -> list[str]:
-        """A sentence for each disk of these directories that has no space for points."""
+        """Return a message for each disk of the named directories that is below its reserve."""
         return list(dict.fromkeys(str(self.disks[name]) for name in names if self.is_short(name)))
 
     def warnings(self) -> list[str]:
-        """A sentence for each disk that has no space for points, or will soon have none."""
+        """Return a message for each disk that is below or close to its reserve."""
         low = [disk for disk in self.disks.values() if disk.space.free < warn_below(disk.space.total, disk.reserve)]
         return list(dict.fromkeys(map(str, low)))
 
 
 def existing_parent(path: Path) -> Path:
-    """The directory, or its nearest parent that exists: before the first start it may be missing."""
+    """Return ``path`` or, if it does not exist yet, its nearest existing parent."""
     while not path.exists() and path != path.parent:
         path = path.parent
     return path

@@ -1,4 +1,4 @@
-"""Sockets at the addresses that the configuration names."""
+"""Resolves configured bind addresses and creates listening sockets."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dsdbd.errors import AddressError
 
 IPV4_WILDCARD, IPV6_WILDCARD = "0.0.0.0", "::"  # noqa: S104 - compared, and bound only where no host is configured
 IPV6_ERRORS = (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL)
-"""What a machine without IPv6 says."""
+"""The ``errno`` values that a host without IPv6 returns."""
 
 
 class ListenAddress(NamedTuple):
@@ -27,10 +27,10 @@ class ListenAddress(NamedTuple):
 
 
 def resolve(address: str, host: str, port: int) -> list[ListenAddress]:
-    """The numeric addresses of ``host``; the first must be bound, the others are optional.
+    """Return the numeric addresses to bind for ``host``; the first is required and the rest are optional.
 
-    No host means every interface, with IPv4 and IPv6. A name means its first address, or all of them if all are
-    loopback addresses. ``address``: as it is configured. Raises AddressError.
+    An empty host means all interfaces, for IPv4 and IPv6. A name resolves to its first address, or to all of them if
+    they are all loopback addresses. ``address`` is the configured value, for error messages. Raises AddressError.
     """
     if not host:
         return [ListenAddress(IPV4_WILDCARD, port), ListenAddress(IPV6_WILDCARD, port)]
@@ -49,14 +49,14 @@ def resolve(address: str, host: str, port: int) -> list[ListenAddress]:
 
 
 def listen(address: ListenAddress, kind: socket.SocketKind = socket.SOCK_STREAM) -> socket.socket:
-    """A non-blocking socket that takes connections, or datagrams, at a numeric address. Raises OSError."""
+    """Return a non-blocking TCP or UDP socket that is listening on a numeric address. Raises OSError."""
     family, kind, protocol, _, where = socket.getaddrinfo(*address, type=kind)[0]
     sock = socket.socket(family, kind, protocol)
     try:
-        if kind == socket.SOCK_STREAM:  # else two programs could have one port, and the first would get nothing
+        if kind == socket.SOCK_STREAM:  # with UDP, a second process could bind the port and take all traffic
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if family == socket.AF_INET6:
-            # IPv4 has another socket, so that the log shows the addresses of its clients unchanged.
+            # IPv4 uses a separate socket, so that client addresses are not logged in IPv4-mapped form.
             sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         sock.bind(where)
         if kind == socket.SOCK_STREAM:
@@ -69,7 +69,7 @@ def listen(address: ListenAddress, kind: socket.SocketKind = socket.SOCK_STREAM)
 
 
 def bind_error(address: str, port: int, error: OSError, kind: socket.SocketKind = socket.SOCK_STREAM) -> str:
-    """Why an address could not be bound, and what to do."""
+    """Return an error message that explains why an address could not be bound, and what to do."""
     if error.errno == errno.EADDRINUSE:
         flags = "-ltnp" if kind == socket.SOCK_STREAM else "-lunp"
         return (

@@ -1,7 +1,7 @@
-"""Log output: one line per event on standard error, readable text on a terminal and JSON elsewhere.
+"""Daemon logging: one line per event on standard error, human-readable on a terminal and JSON elsewhere.
 
-Every line has ``time`` (RFC 3339, UTC), ``level``, ``event`` and the values given with it. Records of the standard
-library's logging (pysyncobj, aiohttp, asyncio) are written in the same format. Passwords are removed from every text.
+Every line has ``time`` (RFC 3339, UTC), ``level``, ``event`` and the event's values. Records from the standard
+library's logging (pysyncobj, aiohttp, asyncio) use the same format. Passwords are redacted from every string.
 """
 
 from __future__ import annotations
@@ -26,15 +26,15 @@ from dsdbd.text.redaction import redact
 from dsdbd.text.typed_text import unquoted
 
 MAX_TEXT_CHARACTERS = 8_192
-"""A longer text in a log line is truncated, so that no statement or body can fill the log."""
+"""Longer strings in a log line are truncated, so that a statement or request body cannot flood the log."""
 _MAX_TRACEBACK_CHARACTERS = 65_536
-"""So much of a traceback is searched for passwords before it is shortened."""
+"""The maximum length of a traceback that is searched for passwords before it is shortened."""
 
 RECENT = RecentLog(MAX_RECENT_LOG_CHARS)
-"""The last lines of this process as JSON, without those of requests, which would drive out all others."""
+"""The most recent log lines as JSON, excluding per-request lines, which would evict all others."""
 
 _OF_REQUESTS = (("http", "info"), ("query", "info"))
-"""Logger and level of the lines that each request writes."""
+"""The logger names and levels of the lines that are written for every request."""
 LEVELS = {
     "debug": logging.DEBUG,
     "info": logging.INFO,
@@ -43,9 +43,9 @@ LEVELS = {
     "error": logging.ERROR,
     "critical": logging.CRITICAL,
 }
-"""The names of the levels."""
+"""The accepted log level names, mapped to the standard library's levels."""
 _LEVEL_NAMES = {"exception": "error", "warn": "warning"}
-"""The levels of methods that have another name."""
+"""The level names for logger methods whose name differs from their level."""
 _FORMATS = ("human", "json")
 _INTERNAL = ("_record", "_from_structlog")
 """Keys of an event that only structlog reads."""
@@ -55,11 +55,11 @@ _dump = json.JSONEncoder(ensure_ascii=False).encode
 
 
 def set_up_logging(environ: Mapping[str, str], stream: TextIO | None = None) -> None:
-    """Send every log line of the process to ``stream`` (standard error).
+    """Send all log output of the process to ``stream`` (standard error by default).
 
-    DSDB_LOG_LEVEL (debug, info, warning, error, critical) and DSDB_LOG_FORMAT (human, json) choose level and form;
-    without them it is info, until ``set_level``, and human on a terminal. Raises ConfigError for another value. Loggers
-    that have written something keep their form if it is called again.
+    DSDB_LOG_LEVEL (debug, info, warning, error, critical) and DSDB_LOG_FORMAT (human, json) select the level and
+    format. The defaults are info, and human on a terminal. Raises ConfigError for any other value. If this is called
+    again, loggers that have already been used keep their format.
     """
     stream = stream if stream is not None else sys.stderr
     level = _choose(environ, "DSDB_LOG_LEVEL", tuple(LEVELS)) or "info"
@@ -78,7 +78,7 @@ def set_up_logging(environ: Mapping[str, str], stream: TextIO | None = None) -> 
         root.removeHandler(old)
     root.addHandler(handler)
     logging.captureWarnings(True)
-    # Events of the daemon itself bypass the records of the standard library, which take longer than the line itself.
+    # The daemon's own events bypass the standard library's log records, which cost more than writing the line.
     structlog.configure(
         processors=[*shared, renderer],
         logger_factory=lambda *names: _Lines(handler, *names),
@@ -89,7 +89,7 @@ def set_up_logging(environ: Mapping[str, str], stream: TextIO | None = None) -> 
 
 
 def set_level(level: str) -> None:
-    """Write lines of this level and above from now on, also from loggers that exist."""
+    """Set the minimum log level, including for existing loggers."""
     logging.getLogger().setLevel(LEVELS[level])
     for name, method in vars(structlog.make_filtering_bound_logger(LEVELS[level])).items():
         if not name.startswith("__"):
@@ -97,13 +97,13 @@ def set_level(level: str) -> None:
 
 
 def get_logger(name: str) -> FilteringBoundLogger:
-    """The logger of one component of the daemon, whose lines carry ``logger=name``."""
+    """Return the logger for a component of the daemon; its lines carry ``logger=name``."""
     logger: FilteringBoundLogger = structlog.get_logger(name)
     return logger
 
 
 class _Logger(structlog.make_filtering_bound_logger(logging.DEBUG)):  # type: ignore[misc]  # a class made at run time
-    """The loggers of the daemon. ``set_level`` gives the class the methods of a level, of which many do nothing."""
+    """The daemon's logger class. ``set_level`` replaces its methods, making those below the level no-ops."""
 
 
 class _LogHandler(logging.StreamHandler[TextIO]):
@@ -114,7 +114,7 @@ class _LogHandler(logging.StreamHandler[TextIO]):
             self.stream.flush()
 
     def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 -- the name logging calls
-        """Drop a line that cannot be written: a full disk under the log must not stop or flood the daemon."""
+        """Drop a line that cannot be written, so that a full log disk does not stop or flood the daemon."""
         del record
 
 
@@ -147,7 +147,7 @@ def _renderer(form: str, stream: TextIO, environ: Mapping[str, str]) -> Processo
 
 
 def _json_line(logger: Any, method: str, event_dict: EventDict) -> str:
-    """A line as ``json.dumps`` writes it; nearly all values are texts, which take its encoder twice as long."""
+    """Render an event as ``json.dumps`` would, with a fast path that halves the time for string values."""
     del logger, method
     items = [
         f"{_quote(key)}: {_quote(value) if type(value) is str else _dump(value)}" for key, value in event_dict.items()
@@ -156,9 +156,10 @@ def _json_line(logger: Any, method: str, event_dict: EventDict) -> str:
 
 
 def _complete(logger: Any, method: str, event_dict: EventDict) -> EventDict:
-    """Add time, level and logger, remove passwords and control characters from all texts, and truncate long texts.
+    """Add the time, level and logger, then redact, escape and truncate all strings in an event.
 
-    ``RECENT`` keeps the line as it is then. One function does this, because each request writes two lines.
+    The result is also added to ``RECENT``. These steps share one function for speed, because each request logs two
+    lines.
     """
     if event_dict.get("exc_info"):
         event_dict = structlog.processors.format_exc_info(logger, method, event_dict)
@@ -178,7 +179,7 @@ def _complete(logger: Any, method: str, event_dict: EventDict) -> EventDict:
 
 
 def is_about_request(line: Mapping[str, Any]) -> bool:
-    """Whether every request writes such a line: it may have times, names and values of a client."""
+    """Return True for a per-request log line, which may contain a client's timestamps, names and values."""
     return (line.get("logger"), line.get("level")) in _OF_REQUESTS
 
 
@@ -201,11 +202,11 @@ def _clean_value(value: object, *, lines: bool = False) -> object:
         if isinstance(value, list | tuple | set | frozenset):
             return [_clean_value(item) for item in value]
         value = str(value)
-    # Truncated first, to bound the work: a truncated password counts as a quote that is never closed.
+    # Truncate first to bound the work; a truncated password is treated as an unclosed quote and still redacted.
     if lines:
         return _without_middle(redact(_truncate(value, _MAX_TRACEBACK_CHARACTERS)))
     text = redact(_truncate(value, MAX_TEXT_CHARACTERS))
-    # A line break or an escape code in a logged text must not look like a line of its own on a terminal.
+    # Escape line breaks and control codes, so that a logged string cannot forge a line on a terminal.
     text = text.rstrip()
     return text if text.isprintable() else _CONTROL.sub(lambda match: f"\\x{ord(match[0]):02x}", text)
 

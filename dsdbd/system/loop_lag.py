@@ -1,4 +1,4 @@
-"""LoopLag: how late the event loop of the process wakes up, which is how long something has blocked it."""
+"""Measures how late the event loop wakes up, which shows how long it was blocked."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ _SLEEPS_PER_PERIOD = 50
 
 
 class LoopLag:
-    """``longest_s`` is the longest delay of the last 10 to 20 seconds."""
+    """Tracks event loop lag; ``longest_s`` is the longest delay in the last 10 to 20 seconds."""
 
     def __init__(self) -> None:
         self.longest_s = 0.0
 
     async def watch(self) -> None:
-        """Measure until cancelled."""
+        """Measure the event loop's lag until cancelled."""
         loop = asyncio.get_running_loop()
         longest_s = previous_s = 0.0
         for count in itertools.count():

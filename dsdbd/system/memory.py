@@ -35,9 +35,9 @@ def _set_allocator_option(option: int, value: int) -> None:
 
 
 def return_freed_memory() -> None:
-    """Give all memory that was freed back to the system; for now and then, after questions over much data.
+    """Return all freed memory to the operating system; call this occasionally, after large queries.
 
-    By itself the C library keeps for ever what lies between parts in use. It takes less than a millisecond.
+    The C library otherwise never releases free memory between allocations. The call takes less than a millisecond.
     """
     trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
     if trim is not None:
@@ -45,7 +45,7 @@ def return_freed_memory() -> None:
 
 
 def physical_memory_bytes() -> int:
-    """Return the memory of the host."""
+    """Return the host's physical memory in bytes."""
     return os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
 
 

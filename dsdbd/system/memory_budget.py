@@ -1,8 +1,8 @@
-"""MemoryBudget: divides the memory of a node into shares, and detects when the node as a whole runs out of memory.
+"""Divides a node's memory into shares, and detects when the node as a whole runs out of memory.
 
-Each consumer sizes itself by its share. Because these sizes are estimates, the budget also measures the memory that
-the node really uses. Above a first threshold, it asks the consumers to release memory. Above a second threshold, it is
-exhausted, and new work has to wait or is rejected.
+Each consumer sizes itself by its share. Because these sizes are estimates, the budget also measures the node's actual
+memory use. Above a first threshold, it asks the consumers to release memory. Above a second threshold, the budget is
+exhausted, and new work waits or is rejected.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class Share(enum.StrEnum):
     ROWS = "rows"
     """Rows that are not flushed yet, and batches that wait for the WAL."""
     REQUESTS = "requests"
-    """Request bodies, and batches on their way to replicas, hint queues and subscribers."""
+    """Request bodies, and batches in transit to replicas, hint queues and subscribers."""
     COMPACTION = "compaction"
     """The working memory of flushes and compactions."""
     SERIES = "series"
@@ -53,9 +53,9 @@ PROGRAM_BYTES = 96 << 20
 _HEADROOM_PERCENT, _MIN_HEADROOM_BYTES = 20, 64 << 20
 """The memory that is left for work that is already running, for program code, and for the page cache."""
 _RELEASE_PERCENT = 80
-"""The part of the exhaustion threshold above which memory is released."""
+"""The percentage of the exhaustion threshold above which memory is released."""
 _COLLECT_PAUSE_FACTOR = 20
-"""Garbage collections under pressure are this many times their duration apart."""
+"""Under memory pressure, the interval between garbage collections is this multiple of their duration."""
 _MIN_MEASUREMENT_AGE_S, _MAX_MEASUREMENT_AGE_S = 0.005, 0.1
 _MAX_GROWTH_BYTES_PER_S = 8 << 30
 """Memory is measured again before it can have reached the release threshold at this rate. A measurement costs a tenth
@@ -124,12 +124,12 @@ class MemoryBudget:
         return private_memory_bytes(os.getpid()) + self.used_bytes(Share.SQL)
 
     def has_room(self, size_bytes: int) -> bool:
-        """Return whether more memory may be allocated, after releasing memory if it is short. Hold no lock."""
+        """Return True if ``size_bytes`` may be allocated, releasing memory if needed. Do not hold a lock."""
         self.release_if_short(size_bytes)
         return self._used_bytes + size_bytes <= self._threshold_bytes
 
     def release_if_short(self, size_bytes: int = 0) -> None:
-        """Release memory if an allocation of this size would bring the node close to its budget. Hold no lock."""
+        """Release memory if this allocation would bring the node close to its budget. Do not hold a lock."""
         now_s = time.monotonic()
         release_above_bytes = self._threshold_bytes * _RELEASE_PERCENT // 100 - size_bytes
         safe_s = min((release_above_bytes - self._used_bytes) / _MAX_GROWTH_BYTES_PER_S, _MAX_MEASUREMENT_AGE_S)
@@ -172,7 +172,7 @@ class MemoryBudget:
         return []
 
     def rejection(self, what: str, remedy: str = "send fewer requests concurrently") -> Overloaded:
-        """Count a rejection, and return its error. ``what`` says what happened to the request."""
+        """Count a rejection and return its error; ``what`` describes what happened to the request."""
         self.rejections += 1
         self._rejected_s = time.monotonic()
         return Overloaded(

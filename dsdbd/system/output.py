@@ -1,4 +1,4 @@
-"""Standard output of the commands of ``dsdbd``."""
+"""Writes the output of ``dsdbd`` commands, tolerating a closed pipe."""
 
 from __future__ import annotations
 

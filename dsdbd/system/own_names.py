@@ -1,4 +1,4 @@
-"""The names of this machine, and whether an address is its own."""
+"""Finds this host's names, and checks whether an address belongs to this host."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ import socket
 
 
 def own_names() -> tuple[str, ...]:
-    """The name of this machine, with its domain if it has one, and without."""
+    """Return this host's name, both with and without its domain."""
     name = socket.gethostname()
     return tuple(dict.fromkeys((name, name.partition(".")[0])))
 
 
 def is_own_address(host: str) -> bool:
-    """Whether a name or address leads to an interface of this machine that others can reach."""
+    """Return True if a name or address resolves to a non-loopback interface of this host."""
     try:
         found = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
     except OSError:

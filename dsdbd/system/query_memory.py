@@ -1,4 +1,4 @@
-"""QueryMemory: lets queries reserve memory for intermediate results, within the node's memory budget."""
+"""Lets queries reserve memory for intermediate results within the node's memory budget."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ _UNCOUNTED_BYTES = 256 << 10
 
 
 class QueryMemory:
-    """The reservations of the query threads of one node.
+    """Tracks the memory reservations of a node's query threads.
 
-    A reservation lasts until the thread's call returns. The memory of its result is part of the measured memory then.
+    A reservation lasts until the thread's call returns. After that, the result counts towards the measured memory.
     """
 
     def __init__(self, budget: MemoryBudget) -> None:

@@ -1,4 +1,4 @@
-"""Keeps the last lines of the log in memory, for those who cannot read the file, as in a container."""
+"""Keeps recent daemon log lines in memory, for users who cannot read the log file, as in a container."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections import deque
 
 
 class RecentLog:
-    """The last lines, as long as they have no more than ``max_chars`` together. Any thread may use it."""
+    """A thread-safe buffer of the most recent log lines, limited to ``max_chars`` in total."""
 
     def __init__(self, max_chars: int) -> None:
         self._max_chars = max_chars
@@ -16,7 +16,7 @@ class RecentLog:
         self._lock = threading.Lock()
 
     def add(self, line: str) -> None:
-        """Add a line; the oldest ones make room for it."""
+        """Add a line, evicting the oldest lines if the buffer is full."""
         with self._lock:
             self._lines.append(line)
             self._chars += len(line)
@@ -24,6 +24,6 @@ class RecentLog:
                 self._chars -= len(self._lines.popleft())
 
     def lines(self) -> list[str]:
-        """The lines, oldest first."""
+        """Return the buffered lines, oldest first."""
         with self._lock:
             return list(self._lines)

@@ -1,7 +1,7 @@
-"""Pid file of the daemon, and its readiness and status messages to systemd (sd_notify).
+"""The daemon's pid file, and its readiness and status notifications to systemd (sd_notify).
 
-The protocol of the messages is the one of sd_notify(3): one datagram of ``KEY=value`` lines to the Unix socket that
-``$NOTIFY_SOCKET`` names. systemd listens there, and so does ``start-stop-daemon --notify-await`` of the init script.
+As described in sd_notify(3), a notification is one datagram of ``KEY=value`` lines sent to the Unix socket in
+``$NOTIFY_SOCKET``. Both systemd and the init script's ``start-stop-daemon --notify-await`` listen on it.
 """
 
 from __future__ import annotations
@@ -29,15 +29,15 @@ _LOCK_RETRY_S = 0.05
 
 
 def status(text: str) -> str:
-    """Make the message that sets the one-line status of the service; line breaks become spaces."""
+    """Build the notification that sets the service's one-line status; line breaks become spaces."""
     return "STATUS=" + " ".join(text.split())
 
 
 def notify(state: str, environ: Mapping[str, str]) -> bool:
-    """Send ``state`` (lines of ``KEY=value``) to the service manager; returns whether it was sent.
+    """Send ``state`` (``KEY=value`` lines) to the service manager, and return True if it was sent.
 
-    A missing service manager is no error.
-    ``NOTIFY_SOCKET`` is a path or, with a leading ``@``, a name in the abstract namespace; anything else is ignored.
+    A missing service manager is not an error. ``NOTIFY_SOCKET`` must be a path or, with a leading ``@``, a name in the
+    abstract namespace; any other value is ignored.
     """
     address = environ.get("NOTIFY_SOCKET", "")
     if address[:1] not in ("/", "@") or len(address) < 2:
@@ -54,9 +54,10 @@ def notify(state: str, environ: Mapping[str, str]) -> bool:
 
 
 def explain(message: str, environ: Mapping[str, str]) -> None:
-    """Report why the daemon ends, on standard error and to the service manager.
+    """Report why the daemon is exiting, on standard error and to the service manager.
 
-    The unit keeps standard error in the log's file and standard output in the journal, which `systemctl status` shows.
+    The systemd unit sends standard error to the log file and standard output to the journal, which `systemctl status`
+    shows, so the message is written to both.
     """
     notify(status(message), environ)
     streams = [sys.stderr]
@@ -68,11 +69,11 @@ def explain(message: str, environ: Mapping[str, str]) -> None:
 
 
 class PidFile:
-    """The locked file with the process id of a running daemon.
+    """A locked pid file for the running daemon.
 
-    The lock (flock) shows that the daemon runs, not the number: the kernel releases the lock whenever the process ends.
-    So the next start replaces the file of a crashed daemon, also when its number belongs to another process now, and a
-    running daemon is never started twice. The file appears complete or not at all.
+    The lock (flock), not the process ID, shows that the daemon is running, because the kernel releases it when the
+    process exits. A crashed daemon's file is therefore replaced even if its process ID has been reused, and a running
+    daemon is never started twice. The file is created atomically.
     """
 
     def __init__(self, path: Path) -> None:
@@ -129,7 +130,7 @@ class PidFile:
                 return
 
     def _replace_stale(self, temporary: Path) -> bool:
-        """Replace the existing file by ``temporary`` if it has no lock; False when it was removed meanwhile."""
+        """Replace an unlocked pid file with ``temporary``; return False if the file was removed concurrently."""
         try:
             # Opened for reading: that is enough for a lock, and the file may be another user's.
             old_fd = os.open(self._path, os.O_RDONLY | os.O_CLOEXEC)
@@ -144,7 +145,7 @@ class PidFile:
                 )
             if not _same_file(old_fd, self._path):
                 return False
-            # Two starts cannot both be here: each needs the lock on the old file, and checks its name after that.
+            # Only one process can get here, because each must lock the old file and then verify its path.
             temporary.rename(self._path)
             return True
         finally:

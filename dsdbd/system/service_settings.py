@@ -1,7 +1,7 @@
-"""Reads /etc/default/dsdb, and finds the lines that did not reach the daemon.
+"""Reads /etc/default/dsdb, and detects lines that did not reach the daemon.
 
-The shell and systemd interpret the file differently: a variable for one may be a command or an ignored line for the
-other. A node that loses its ``-join`` starts its own cluster, and one that loses a setting may admit every client.
+The shell and systemd parse the file differently, so an assignment for one may be a command or an ignored line for the
+other. A node that loses its ``-join`` starts its own cluster, and one that loses a setting may accept any client.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from dsdbd.errors import ConfigError
 from dsdbd.text.typed_text import COMMENT_LINES, TextError, decode_text, plain_text
 
 FILE_VARIABLE = "DSDB_DEFAULTS"
-"""Names the file that the service read its settings from; empty where the daemon runs without a service."""
+"""The environment variable with the path of the service's settings file; empty outside a service."""
 _OPTIONS = ("INFLUXD_OPTS", "DSDB_OPTS", "DSDBD_OPTS")
 _ASSIGNMENT = re.compile(r"(?:export\s+)?(\w+)\s*=\s*(.*)")
 _QUOTED = re.compile(r"""(["'])(.*?)\1""")
@@ -34,7 +34,7 @@ class ServiceSettings:
 
     variables: Mapping[str, str]
     replaced_options: Mapping[str, str]
-    """The last replaced value with ``-cluster`` of each options variable."""
+    """For each options variable, the last overridden value that contained ``-cluster``."""
 
     @property
     def flags(self) -> dict[str, str]:
@@ -43,9 +43,9 @@ class ServiceSettings:
 
     @property
     def replaced_cluster_flags(self) -> dict[str, str]:
-        """``-cluster`` and its ``-hostname`` from lines that a later line replaces.
+        """The ``-cluster`` and ``-hostname`` flags from lines that a later line overrides.
 
-        They remain in effect, so that appending a line with a flag for one start does not change the node's addresses.
+        They remain in effect, so that appending a line with a one-time flag does not change the node's addresses.
         """
         flags = _flags(" ".join(self.replaced_options.values()))
         return {name: value for name, value in flags.items() if name in _CLUSTER_FLAGS}
@@ -105,7 +105,7 @@ def _loses_options(earlier: str, later: str) -> bool:
 
 
 def lost_settings(environ: Mapping[str, str]) -> Iterator[str]:
-    """A sentence for each option or setting of the service's file that is not in ``environ`` as it was meant."""
+    """Yield a message for each option or setting in the service's file that did not reach ``environ`` intact."""
     path = Path(environ.get(FILE_VARIABLE) or "/dev/null")
     try:
         lines = decode_text(path.read_bytes(), comments=COMMENT_LINES).split("\n")
@@ -124,7 +124,7 @@ def lost_settings(environ: Mapping[str, str]) -> Iterator[str]:
             continue
         name, value = assignment[1], _value(assignment[2])
         if not value or re.search(r"[$`\\]", value):
-            continue  # the shell works it out
+            continue  # only the shell can evaluate this value
         if name in given and name in _OPTIONS and _loses_options(given[name][1], value):
             yield f"{path}:{given[name][0]}: line {number} replaces {name}; write all options into one line"
         given[name] = number, value

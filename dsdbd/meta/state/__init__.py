@@ -1,8 +1,8 @@
-"""The replicated metadata as one immutable value, with its lookups and changes. Pure.
+"""The replicated metadata as one immutable value, with functions to query and update it. Pure.
 
-``meta_state`` has the structs, ``lookups`` finds objects in them, ``changes`` makes changed copies, and ``encoding``
-turns the whole into the bytes of a snapshot. A command copies the path from the root to the changed object and shares
-the rest; ``persistent_map`` makes that cheap for the field types of many measurements.
+``meta_state`` defines the structs, ``lookups`` finds objects in them, ``changes`` builds updated copies, and
+``encoding`` serializes the state for snapshots. A command copies the path from the root to the changed object and
+shares the rest; ``persistent_map`` keeps that cheap for the field types of many measurements.
 """
 
 from dsdbd.meta.state.encoding import decode_state, encode_state

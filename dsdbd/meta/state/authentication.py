@@ -1,4 +1,4 @@
-"""Whether clients must log in: one fact of the cluster, derived from the configuration of every node. Pure."""
+"""Derives the cluster-wide authentication requirement from the configuration of every node. Pure."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ if TYPE_CHECKING:
 
 
 def declared(state: MetaState, uuid: str, *, enabled: bool) -> Authentication:
-    """The requirement after one node declared ``[http] auth-enabled``.
+    """Return the authentication state after a node has reported its ``[http] auth-enabled`` setting.
 
-    Authentication becomes required when all nodes have it enabled, so that no client is refused at that moment. Then it
-    also holds at nodes that are added, or start with another configuration, later on.
+    Authentication becomes required once all nodes have it enabled, so no client is newly rejected at that moment. From
+    then on it also applies to nodes that join or restart with a different configuration.
     """
     before, members = state.authentication, _members(state).keys()
     nodes, required = members & set(before.nodes), before.required
@@ -28,17 +28,17 @@ def declared(state: MetaState, uuid: str, *, enabled: bool) -> Authentication:
 
 
 def is_declared(state: MetaState, uuid: str, *, enabled: bool) -> bool:
-    """Whether the metadata already reflect the node's configuration."""
+    """Return True if the metadata already reflects the node's ``auth-enabled`` setting."""
     return declared(state, uuid, enabled=enabled) == state.authentication
 
 
 def is_enabled(state: MetaState) -> bool:
-    """Whether clients must log in at any node."""
+    """Return True if authentication is enabled on at least one node."""
     return state.authentication.required or bool(state.authentication.nodes)
 
 
 def problems(state: MetaState) -> list[str]:
-    """A sentence for the operator where the nodes are configured differently."""
+    """Return a warning if the nodes have different authentication settings."""
     present, members = state.authentication, _members(state)
     off = [address for uuid, address in members.items() if uuid not in present.nodes]
     if not off or not is_enabled(state):
@@ -59,6 +59,6 @@ def problems(state: MetaState) -> list[str]:
 
 
 def _members(state: MetaState) -> dict[str, str]:
-    """Uuid and address of every node."""
+    """Return the address of every meta and data node, keyed by UUID."""
     voting = {node.uuid: node.tcp_addr for node in state.meta_nodes}
     return voting | {node.uuid: node.tcp_addr for node in state.data_nodes}

@@ -1,4 +1,4 @@
-"""When the cluster takes its next backup by itself, at which node, and what is wrong with the last one. Pure."""
+"""Decides when and on which node the next scheduled backup runs, and reports backup problems. Pure."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ if TYPE_CHECKING:
 
 _HOUR_NS = 3_600 * 10**9
 _PAUSES = 4
-"""After a backup that failed this part of the interval passes, at most half an hour."""
+"""A failed backup is retried after the backup interval divided by this value, or half an hour if that is less."""
 _LATE = 2
-"""A backup is late when the last good one is older than so many intervals."""
+"""A backup is overdue if the last successful one is older than this many intervals."""
 
 
 class Candidate(NamedTuple):
-    """A node that may take backups: its uuid, where to, how often, and when it was started."""
+    """A node that is configured for scheduled backups: its UUID, destination, interval and start time."""
 
     uuid: str
     destination: str
@@ -24,7 +24,7 @@ class Candidate(NamedTuple):
 
 
 class LastBackup(NamedTuple):
-    """The newest backup for people; ``age_s`` of the last good one, None where there was none."""
+    """A summary of the latest backup; ``age_s`` is the age of the last successful backup, or None."""
 
     destination: str
     node: str
@@ -33,11 +33,11 @@ class LastBackup(NamedTuple):
 
 
 def may_begin(run: BackupRun | None, node: Candidate, now_ns: int, *, is_away: bool) -> bool:
-    """Whether a node may begin a backup now; ``is_away``: the node of the last one does not answer.
+    """Return True if a node may start a backup now; ``is_away`` means the last backup's node is unreachable.
 
-    The node that made the last good one goes first, because its destination is there for sure. A node that failed lets
-    the others try first, but once it was started again, perhaps with better settings, it tries at once. One whose
-    backup was broken off by a restart waits, so that a backup which ends the daemon does not end it again and again.
+    The node that made the last successful backup has priority, because its destination is known to work. After a
+    failure, other nodes go first, unless the failed node has restarted, perhaps with corrected settings. A node whose
+    backup was interrupted by a restart waits, so that a backup that crashes the daemon cannot cause a crash loop.
     """
     if run is None:
         return True
@@ -52,7 +52,7 @@ def may_begin(run: BackupRun | None, node: Candidate, now_ns: int, *, is_away: b
 
 
 def last_backup(state: MetaState, now_ns: int) -> LastBackup | None:
-    """The newest backup that the cluster took by itself; None where no node is configured for it."""
+    """Return a summary of the latest scheduled backup, or None if there has been none."""
     run = state.backup
     if run is None:
         return None
@@ -61,7 +61,7 @@ def last_backup(state: MetaState, now_ns: int) -> LastBackup | None:
 
 
 def problems(state: MetaState, now_ns: int) -> list[str]:
-    """A sentence where the last backup failed, or where none has come for long."""
+    """Return a warning if the last backup failed or a backup is overdue."""
     run = state.backup
     if run is None:
         return []

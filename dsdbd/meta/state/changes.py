@@ -1,4 +1,4 @@
-"""Changed copies of the metadata; they share with the former state everything that did not change."""
+"""Builds updated copies of the metadata that share all unchanged objects with the previous state."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ if TYPE_CHECKING:
 
 
 def with_database(state: MetaState, database: Database) -> MetaState:
-    """The state with that database, which replaces the database of the same name."""
+    """Return the state with ``database`` added, replacing any database of the same name."""
     return replace(state, databases={**state.databases, database.name: database})
 
 
 def with_policy(database: Database, policy: RetentionPolicy) -> Database:
-    """The database with that policy, which replaces the policy of the same name."""
+    """Return the database with ``policy`` added, replacing any retention policy of the same name."""
     return replace(database, policies={**database.policies, policy.name: policy})
 
 
 def change_shards(state: MetaState, wanted: Callable[[int], bool], change: Change) -> MetaState:
-    """The state with ``change`` applied to every shard, live or dropped, whose id is wanted."""
+    """Return the state with ``change`` applied to every live or dropped shard whose ID satisfies ``wanted``."""
     for database in state.databases.values():
         changed = _change_database(database, wanted, change)
         if changed is not database:
@@ -42,7 +42,7 @@ def change_shards(state: MetaState, wanted: Callable[[int], bool], change: Chang
 
 
 def with_copy_complete(shard: Shard, node_id: int) -> Shard:
-    """The shard with a receiving node as owner, in place of the one that it replaces if that still is an owner."""
+    """Return the shard with a transfer completed: the target becomes an owner in place of any replaced owner."""
     complete = next(copy for copy in shard.incoming if copy.node == node_id)
     if complete.replaces in shard.owners:
         owners = tuple(node_id if owner == complete.replaces else owner for owner in shard.owners)
@@ -52,7 +52,7 @@ def with_copy_complete(shard: Shard, node_id: int) -> Shard:
 
 
 def without_node(shard: Shard, node_id: int) -> Shard:
-    """The shard without a data node as owner or receiver; a copy that was to replace it becomes an additional one."""
+    """Return the shard without a node as owner or target; a transfer that replaced it now adds a replica."""
     if node_id not in shard.owners and all(node_id not in (copy.node, copy.replaces) for copy in shard.incoming):
         return shard
     return Shard(
@@ -67,7 +67,7 @@ def without_node(shard: Shard, node_id: int) -> Shard:
 
 
 def without_moves(shard: Shard) -> Shard:
-    """The shard without its incoming copies, which end when it is deleted or dropped."""
+    """Return the shard without its pending transfers, which end when the shard is deleted or dropped."""
     return replace(shard, incoming=()) if shard.incoming else shard
 
 

@@ -1,4 +1,4 @@
-"""The replicated metadata as bytes: for snapshots of the Raft log, the cache of followers, and other nodes."""
+"""Serializes the replicated metadata for Raft snapshots, the followers' cache and other nodes."""
 
 from __future__ import annotations
 
@@ -9,8 +9,10 @@ from dsdbd.errors import CorruptData
 from dsdbd.meta.state.meta_state import FEATURE_LEVEL, MetaState
 
 SNAPSHOT_FORMAT = 1
-"""Number in front of an encoded state of feature level 0; each level has the next number, so that a version that does
-not know the level refuses the state instead of losing the fields that it does not know."""
+"""The format number of an encoded state at feature level 0.
+
+Each level adds one, so that an older version rejects the state instead of silently dropping unknown fields.
+"""
 
 
 class _Snapshot(msgspec.Struct, frozen=True, array_like=True):
@@ -24,14 +26,14 @@ _state_decoder = msgpack_decoder(MetaState)
 
 
 def encode_state(state: MetaState) -> bytes:
-    """The state as MessagePack ``[format, state]``; equal states give equal bytes."""
+    """Encode the state as MessagePack ``[format, state]``; equal states produce equal bytes."""
     return _encoder.encode(_Snapshot(SNAPSHOT_FORMAT + state.feature_level, msgspec.Raw(_encoder.encode(state))))
 
 
 def decode_state(data: bytes) -> MetaState:
-    """The state in ``data``.
+    """Decode a metadata snapshot.
 
-    Raises CorruptData: the bytes are no snapshot, or one of another format.
+    Raises CorruptData if the bytes are malformed or the format is not supported.
     """
     try:
         snapshot = _snapshot_decoder.decode(data)

@@ -1,4 +1,4 @@
-"""Lookups in the metadata: databases, policies, shards with their owners, field types, users."""
+"""Lookups in the metadata: databases, retention policies, shards and their owners, field types and users."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class ShardPlace(NamedTuple):
 
 
 def database(state: MetaState, name: str) -> Database:
-    """The database of that name; raises NotFound."""
+    """Return the named database. Raises NotFound."""
     found = state.databases.get(name)
     if found is None:
         raise NotFound(f"database not found: {name}")
@@ -53,12 +53,12 @@ def database(state: MetaState, name: str) -> Database:
 
 
 def policy(state: MetaState, database_name: str, policy_name: str | None = None) -> RetentionPolicy:
-    """The policy, or the default one for None or an empty name; ``default`` also finds ``autogen``. Raises NotFound."""
+    """Return the named retention policy, or the default one if the name is None or empty. Raises NotFound."""
     owner = database(state, database_name)
     found = resolve_policy(owner, policy_name or None)
     if found is not None:
         return found
-    # The default policy may have been dropped, which does not make another one the default.
+    # The default retention policy may have been dropped; no other policy takes its place.
     wanted = policy_name or owner.default_rp
     if wanted:
         raise NotFound(f"retention policy not found: {wanted}")
@@ -66,7 +66,7 @@ def policy(state: MetaState, database_name: str, policy_name: str | None = None)
 
 
 def resolve_policy(database: Database, name: str | None) -> RetentionPolicy | None:
-    """The policy of that name, or for None the default policy. ``default`` is another name of ``autogen``."""
+    """Return the named retention policy (the default for None), or None; ``default`` aliases ``autogen``."""
     wanted = database.default_rp if name is None else name
     found = database.policies.get(wanted)
     if found is None and wanted == AUTOGEN_ALIAS:
@@ -75,12 +75,12 @@ def resolve_policy(database: Database, name: str | None) -> RetentionPolicy | No
 
 
 def stored_names(database: str, policy: RetentionPolicy) -> tuple[str, str]:
-    """The names of database and policy under which nodes store the shards of a policy."""
+    """Return the database and retention policy names under which a policy's shards are stored on disk."""
     return policy.stored_as or (database, policy.name)
 
 
 def group_at(groups: Sequence[ShardGroup], time_ns: int) -> ShardGroup | None:
-    """The group that covers a time, among disjoint groups sorted by start."""
+    """Return the shard group that covers ``time_ns``, or None; ``groups`` must be disjoint and sorted."""
     position = bisect_right(groups, time_ns, key=_start) - 1
     if position >= 0 and time_ns < groups[position].end_ns:
         return groups[position]
@@ -88,12 +88,12 @@ def group_at(groups: Sequence[ShardGroup], time_ns: int) -> ShardGroup | None:
 
 
 def group_for_time(chosen: RetentionPolicy, time_ns: int) -> ShardGroup | None:
-    """The live group that covers a time, or None."""
+    """Return the live shard group that covers ``time_ns``, or None."""
     return group_at(chosen.shard_groups, time_ns)
 
 
 def groups_overlapping(chosen: RetentionPolicy, min_ns: int, max_ns: int) -> tuple[ShardGroup, ...]:
-    """The live groups with a time in ``min_ns`` <= t <= ``max_ns``, sorted by start; none when the range is empty."""
+    """Return the live shard groups that overlap ``min_ns`` <= t <= ``max_ns``, sorted by start time."""
     if min_ns > max_ns:
         return ()
     groups = chosen.shard_groups
@@ -101,15 +101,16 @@ def groups_overlapping(chosen: RetentionPolicy, min_ns: int, max_ns: int) -> tup
 
 
 def shards_overlapping(owner: Database, chosen: RetentionPolicy, min_ns: int, max_ns: int) -> tuple[ShardPlace, ...]:
-    """Return the shards of ``groups_overlapping``."""
+    """Return the shards of all live shard groups that overlap ``min_ns`` <= t <= ``max_ns``."""
     groups = groups_overlapping(chosen, min_ns, max_ns)
     return tuple(ShardPlace(owner, chosen, group, shard) for group in groups for shard in group.shards)
 
 
 def missing_groups(chosen: RetentionPolicy, times_ns: Iterable[int]) -> tuple[int, ...]:
-    """Times for CreateShardGroups: one for each interval of the policy in which a given time has no live group.
+    """Return one timestamp for each shard group that must be created to cover ``times_ns``.
 
-    Where groups of another duration cut an interval in pieces, the times may need another call once the first exists.
+    If existing groups of another duration split an interval, another call may be needed after the first group is
+    created.
     """
     missing: dict[int, int] = {}
     for time_ns in times_ns:
@@ -120,13 +121,13 @@ def missing_groups(chosen: RetentionPolicy, times_ns: Iterable[int]) -> tuple[in
 
 
 def all_shards(state: MetaState) -> Iterator[ShardPlace]:
-    """Every live shard, database after database in order of creation, groups by start."""
+    """Yield every live shard, ordered by database creation and then by shard group start."""
     for owner in state.databases.values():
         yield from shards_of(owner)
 
 
 def shards_of(owner: Database) -> Iterator[ShardPlace]:
-    """Every shard of a database, groups by start."""
+    """Yield every shard of a database, ordered by retention policy and shard group start."""
     for chosen in owner.policies.values():
         for group in chosen.shard_groups:
             for shard in group.shards:
@@ -134,13 +135,13 @@ def shards_of(owner: Database) -> Iterator[ShardPlace]:
 
 
 def dropped_shards(state: MetaState) -> Iterator[ShardPlace]:
-    """Every dropped shard that UNDROP can restore, oldest drop first."""
+    """Yield every dropped shard that UNDROP can restore, oldest drop first."""
     for entry in state.dropped:
         yield from shards_of(entry.content)
 
 
 def stored_shards(state: MetaState) -> Iterator[ShardPlace]:
-    """Every shard that nodes store: the live ones, then the dropped ones that UNDROP can restore."""
+    """Yield every shard that is stored on disk: live shards, then dropped shards that UNDROP can restore."""
     yield from all_shards(state)
     yield from dropped_shards(state)
 
@@ -166,7 +167,7 @@ def policies_with_dropped(state: MetaState, owner: Database) -> list[RetentionPo
 
 
 def dropped_name(entry: DroppedObject) -> str:
-    """Name of a dropped object for users: ``db``, ``db.policy`` or ``17 of db.policy``."""
+    """Return the display name of a dropped object: ``db``, ``db.policy`` or ``17 of db.policy``."""
     if entry.kind is DroppedKind.DATABASE:
         return entry.content.name
     policy = f"{entry.content.name}.{next(iter(entry.content.policies))}"
@@ -174,12 +175,12 @@ def dropped_name(entry: DroppedObject) -> str:
 
 
 def find_shard(state: MetaState, shard_id: int) -> ShardPlace | None:
-    """The shard of that id, live or dropped, or None; it searches all shards."""
+    """Return the live or dropped shard with the given ID, or None. This is a linear search."""
     return next((place for place in stored_shards(state) if place.shard.id == shard_id), None)
 
 
 def current_places(state: MetaState, places: Iterable[ShardPlace]) -> Iterator[ShardPlace]:
-    """The same shards as they are in this state; shards that were dropped meanwhile are left out."""
+    """Yield the current version of each given shard, skipping shards that have since been dropped."""
     for place in places:
         owner = state.databases.get(place.database.name)
         chosen = None if owner is None else owner.policies.get(place.policy.name)
@@ -193,19 +194,19 @@ def current_places(state: MetaState, places: Iterable[ShardPlace]) -> Iterator[S
 
 
 def shards_owned(state: MetaState, node_id: int) -> tuple[ShardPlace, ...]:
-    """The shards that a data node owns, live and dropped."""
+    """Return the live and dropped shards that a data node owns."""
     return tuple(place for place in stored_shards(state) if node_id in place.shard.owners)
 
 
 def write_targets(shard: Shard) -> tuple[int, ...]:
-    """The data nodes that receive a shard's writes: its owners, then the nodes that are receiving a copy."""
+    """Return the data nodes that receive a shard's writes: its owners, then the targets of pending transfers."""
     if not shard.incoming:
         return shard.owners
     return (*shard.owners, *(copy.node for copy in shard.incoming))
 
 
 def shards_arriving(state: MetaState, node_id: int) -> tuple[ShardPlace, ...]:
-    """The shards of which a data node is receiving a copy, live and dropped."""
+    """Return the live and dropped shards that are being transferred to a data node."""
     return tuple(
         place
         for place in stored_shards(state)
@@ -214,14 +215,14 @@ def shards_arriving(state: MetaState, node_id: int) -> tuple[ShardPlace, ...]:
 
 
 def expired_groups(chosen: RetentionPolicy, now_ns: int) -> tuple[ShardGroup, ...]:
-    """The live groups whose times are all older than the duration of the policy."""
+    """Return the live shard groups that lie entirely outside the retention period."""
     if chosen.duration_ns == 0:
         return ()
     return chosen.shard_groups[: bisect_left(chosen.shard_groups, now_ns - chosen.duration_ns, key=_end)]
 
 
 def unknown_fields(chosen: RetentionPolicy, fields: FieldsAsked) -> FieldsAsked:
-    """The part of ``fields`` (measurement to field to type) whose types are not fixed yet; CreateFields fixes them."""
+    """Return the subset of ``fields`` (measurement to field to type) that has no recorded type yet."""
     unknown: FieldsAsked = {}
     for measurement, asked in fields.items():
         known = chosen.schema.get(measurement) or {}
@@ -232,7 +233,7 @@ def unknown_fields(chosen: RetentionPolicy, fields: FieldsAsked) -> FieldsAsked:
 
 
 def data_node(state: MetaState, node_id: int) -> DataNode | None:
-    """The data node of that id, or None."""
+    """Return the data node with the given ID, or None."""
     for node in state.data_nodes:
         if node.id == node_id:
             return node
@@ -240,12 +241,12 @@ def data_node(state: MetaState, node_id: int) -> DataNode | None:
 
 
 def paused_nodes(state: MetaState, now_ns: int) -> Iterator[Node]:
-    """The registrations of the nodes that are paused for maintenance."""
+    """Return the registrations of the nodes that are paused for maintenance."""
     return (node for node in state.nodes if node.paused_until_ns > now_ns)
 
 
 def user(state: MetaState, name: str) -> User:
-    """The user of that name; raises NotFound."""
+    """Return the named user. Raises NotFound."""
     found = state.users.get(name)
     if found is None:
         raise NotFound("user not found")
@@ -253,12 +254,12 @@ def user(state: MetaState, name: str) -> User:
 
 
 def has_admin(state: MetaState) -> bool:
-    """Whether an administrator exists; without one only creating one is allowed."""
+    """Return True if at least one user is an administrator."""
     return any(other.admin for other in state.users.values())
 
 
 def has_privilege(state: MetaState, name: str, database_name: str, wanted: Privilege) -> bool:
-    """Whether a user has all bits of ``wanted`` on a database; administrators have them everywhere."""
+    """Return True if a user has the ``wanted`` privileges on a database; administrators always do."""
     found = state.users.get(name)
     if found is None:
         return False

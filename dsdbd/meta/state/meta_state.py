@@ -17,25 +17,25 @@ from dsdbd.meta.state.persistent_map import PersistentMap
 from dsdbd.model.field_type import FieldType
 
 FEATURE_LEVEL = 2
-"""The newest rules of the state machine that this version knows; a cluster follows them when all its nodes know them.
+"""The highest version of the state machine's rules that this release supports.
 
-0: the first release. 2: zones, pauses and votes of nodes are metadata; every node knows encryption, backups by the
-cluster, a change of its secret, and nodes with another address.
+A cluster adopts a level once all of its nodes support it. Level 0 is the first release. Level 2 adds zones, pauses and
+non-voting meta nodes, and guarantees support for encryption, scheduled backups, secret renewal and address changes.
 
-Every node applies the log by itself, so a command that has another effect than in an earlier release, and every new
-command, must wait for ``MetaState.feature_level``: else the replicas of the metadata diverge.
+Every node applies the log independently, so any new command, and any change to a command's effect, must be gated on
+``MetaState.feature_level``. Otherwise the replicas of the metadata diverge.
 """
 ROLE_SWITCHED_OFF = "[meta] enabled = false"
-"""Reason of the tombstone of a node that gave up a role by itself; from feature level 2 on it may register again."""
+"""The removal reason of a node that disabled a role itself. From feature level 2, it may register again."""
 AUTOGEN = "autogen"
 """Name of the retention policy that is created with a database."""
 AUTOGEN_ALIAS = "default"
-"""Other name of ``autogen``, accepted in every statement unless a policy has this name itself."""
+"""An alias of ``autogen``, accepted unless a retention policy actually has this name."""
 INTERNAL_DATABASE = "_internal"
-"""Database of the daemons' own figures; up to feature level 0 its automatic policies have one copy."""
+"""The database for DSDB's own metrics. At feature level 0, its automatic replication factor is 1."""
 
 FieldTypes = dict[str, FieldType]
-"""Field key to type, of one measurement in one policy."""
+"""The field types of one measurement in one retention policy, keyed by field key."""
 
 
 class Privilege(enum.IntEnum):
@@ -48,55 +48,55 @@ class Privilege(enum.IntEnum):
 
 
 class SubscriptionMode(enum.Enum):
-    """Whether each destination gets every point or the destinations take turns."""
+    """Whether a subscription sends every point to all destinations or distributes writes round-robin."""
 
     ALL = "ALL"
     ANY = "ANY"
 
 
 class Role(enum.Enum):
-    """Which of the node lists a registration is in."""
+    """The role in which a node is registered."""
 
     META = "meta"
     DATA = "data"
     QUERY = "query"
-    """Feature level 2."""
+    """A query-only node; requires feature level 2."""
 
     def drop_statement(self, number: int) -> str:
-        """The statement that removes a registration; a query node is dropped as a data node without shards."""
+        """Return the statement that removes a node in this role; query nodes use DROP DATA SERVER."""
         return f"DROP {'META' if self is Role.META else 'DATA'} SERVER {number}"
 
 
 class MetaNode(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A node that may vote. Addresses are ``host:port``: the metadata HTTP address and the one Raft listens on."""
+    """A node that is eligible to vote. Its ``host:port`` addresses are for the metadata HTTP API and Raft."""
 
     id: int
     uuid: str
     http_addr: str
     tcp_addr: str
     zone: str = ""
-    """The rack, room or data centre that the node says it is in (SetZone); empty: none."""
+    """The node's configured rack, room or data centre (SetZone), or "" if it has none."""
     paused_until_ns: int = 0
-    """Until this time it is expected to be away for maintenance (PauseNode)."""
+    """The time until which the node is paused for maintenance (PauseNode)."""
 
 
 class DataNode(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A node that holds points. Addresses are ``host:port``: the public HTTP address and the node-to-node one."""
+    """A node that stores points. Its ``host:port`` addresses are for the public API and node-to-node traffic."""
 
     id: int
     uuid: str
     http_addr: str
     tcp_addr: str
     draining: bool = False
-    """Its shards are being moved to other nodes, and it gets no new ones while there are enough other nodes."""
+    """Whether the node's shards are being moved away. It gets new shards only if other nodes are too few."""
     zone: str = ""
     paused_until_ns: int = 0
     leaves: bool = False
-    """It is to be removed from the cluster with all its roles, as soon as no shard needs its disk."""
+    """Whether the node is removed from the cluster, with all its roles, once it has been drained."""
 
 
 class QueryNode(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A node without a vote and without points: it answers queries, and takes writes for the others."""
+    """A node that neither votes nor stores points; it serves queries and forwards writes to data nodes."""
 
     id: int
     uuid: str
@@ -110,7 +110,7 @@ Node = MetaNode | DataNode | QueryNode
 
 
 class Tombstone(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A removed registration; its uuid may not register in that role again."""
+    """The record of a removed node, which prevents its UUID from registering in that role again."""
 
     id: int
     uuid: str
@@ -122,10 +122,10 @@ class Tombstone(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class IncomingCopy(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A data node that is receiving a copy of a shard; it gets the shard's writes, but serves no reads and no quorum.
+    """A pending shard transfer to a data node, which receives writes but serves no reads and is not in quorums.
 
-    ``replaces`` is the owner that loses the shard when the copy is complete, 0 for an additional copy. ``begun_ns`` is
-    the time at which the copy was assigned.
+    ``replaces`` is the owner that loses the shard when the transfer completes, or 0 for an additional replica.
+    ``begun_ns`` is the time at which the transfer was assigned.
     """
 
     node: int
@@ -134,9 +134,9 @@ class IncomingCopy(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Shard(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A part of a shard group. ``owners`` are ids of data nodes, the preferred one first.
+    """A partition of a shard group. ``owners`` holds data node IDs, with the preferred owner first.
 
-    ``incoming`` names other nodes than the owners, each once. A move that is under way has no other state.
+    ``incoming`` lists the pending transfers, whose targets are distinct non-owners. Transfers have no other state.
     """
 
     id: int
@@ -145,10 +145,10 @@ class Shard(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class ShardGroup(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The shards of the times ``start_ns`` <= t < ``end_ns``.
+    """The shards that cover the time range ``start_ns`` <= t < ``end_ns``.
 
-    A series belongs to the shard at position ``series_hash % len(shards)``, so the number and the order of ``shards``
-    never change while the group lives. ``deleted_at_ns`` is None exactly for the groups in ``shard_groups``.
+    A series belongs to the shard at position ``series_hash % len(shards)``, so the number and order of ``shards`` never
+    change. ``deleted_at_ns`` is None if and only if the group is live.
     """
 
     id: int
@@ -159,7 +159,7 @@ class ShardGroup(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Subscription(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The URLs to which accepted points of a policy are copied."""
+    """A subscription that forwards a retention policy's accepted writes to a list of URLs."""
 
     name: str
     mode: SubscriptionMode
@@ -167,41 +167,41 @@ class Subscription(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class ShortenedDuration(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The last time that the duration of a policy was shortened, and its duration before."""
+    """The time at which a retention policy's duration was last shortened, and the previous duration."""
 
     at_ns: int
     from_ns: int
 
 
 class RetentionPolicy(msgspec.Struct, frozen=True, array_like=True):
-    """Duration and number of copies of points, with the shard groups that hold them.
+    """A retention policy: its duration, replication factor and shard groups.
 
-    ``shard_groups`` has the live groups, disjoint and sorted by start; ``deleted_groups`` those whose shards the nodes
-    delete from disk, oldest deletion first, until PruneShardGroups removes them. ``schema`` maps measurements to the
-    types of their fields.
+    ``shard_groups`` holds the live groups, disjoint and sorted by start. ``deleted_groups`` holds the groups whose
+    shards the nodes delete from disk, oldest first, until PruneShardGroups removes them. ``schema`` maps measurements
+    to their field types.
     """
 
     name: str
     duration_ns: int
-    """0: points never expire."""
+    """The retention period; 0 means that points never expire."""
     shard_group_duration_ns: int
     replica_n: int
-    """Wanted number of copies; a group that is created while there are fewer data nodes has fewer."""
+    """The replication factor. A shard group that is created with fewer data nodes has fewer replicas."""
     shard_groups: tuple[ShardGroup, ...] = ()
     deleted_groups: tuple[ShardGroup, ...] = ()
     subscriptions: tuple[Subscription, ...] = ()
     schema: PersistentMap[FieldTypes] = PersistentMap()
     replica_auto: bool = False
-    """No statement named a number of copies: RaiseReplication raises ``replica_n`` when data nodes join."""
+    """Whether the replication factor is automatic, so that RaiseReplication raises it as data nodes join."""
     stored_as: tuple[str, str] | None = None
-    """Names of database and policy in the paths of the shards; None: the present ones. UNDROP … AS changes these."""
+    """The database and retention policy names in shard paths if UNDROP … AS renamed them, otherwise None."""
     shortened: ShortenedDuration | None = None
     consistency: str | None = None
-    """Consistency level of writes that name none (``coordinator.writes.consistency``); None: every owner that is up."""
+    """The default write consistency level (``coordinator.writes.consistency``); None means all live owners."""
 
 
 class ContinuousQuery(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A named statement; ``query`` is the whole CREATE CONTINUOUS QUERY text in normal form."""
+    """A continuous query; ``query`` is the full, normalized CREATE CONTINUOUS QUERY statement."""
 
     name: str
     query: str
@@ -215,7 +215,7 @@ class Database(msgspec.Struct, frozen=True, array_like=True):
 
     name: str
     default_rp: str = ""
-    """Name of the default retention policy; empty where a database has none."""
+    """The name of the default retention policy, or "" if the database has none."""
     policies: dict[str, RetentionPolicy] = {}
     continuous_queries: dict[str, ContinuousQuery] = {}
 
@@ -230,10 +230,10 @@ class DroppedKind(enum.Enum):
 
 
 class DroppedObject(msgspec.Struct, frozen=True, array_like=True):
-    """A dropped object that UNDROP can restore until ``until_ns``; its shards stay on their nodes until then.
+    """A dropped object that UNDROP can restore until ``until_ns``; its shards remain on disk until then.
 
-    ``content`` is a database with nothing but the dropped object. ``id`` is the Raft index of the drop. ``position`` is
-    that of a shard in its group, -1 where it was the only one.
+    ``content`` is a database that contains only the dropped object. ``id`` is the Raft index of the drop. ``position``
+    is a dropped shard's index in its group, or -1 if it was the only shard.
     """
 
     id: int
@@ -245,7 +245,7 @@ class DroppedObject(msgspec.Struct, frozen=True, array_like=True):
     """Privileges on a dropped database, by user."""
     position: int = -1
     items: int = 0
-    """Number of measurements, fields and shards in it, for the bound on the size of the metadata."""
+    """The number of measurements, fields and shards in the object, used to limit the size of the metadata."""
 
 
 class User(msgspec.Struct, frozen=True, array_like=True):
@@ -258,19 +258,19 @@ class User(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Authentication(msgspec.Struct, frozen=True, array_like=True):
-    """Whether clients must log in: the decision of the cluster, and the nodes that are configured so."""
+    """The cluster-wide authentication requirement, and the nodes that have authentication enabled."""
 
     required: bool = False
-    """Clients must log in at every node, also where the configuration has it disabled."""
+    """Whether every node requires authentication, even if its own configuration disables it."""
     nodes: tuple[str, ...] = ()
-    """Uuids of the nodes with ``[http] auth-enabled = true``, sorted; each node declares it when it starts."""
+    """The sorted UUIDs of the nodes with ``[http] auth-enabled = true``, which each node reports at startup."""
 
 
 class Recovery(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A lost majority of the voters that ``dsdbd recover`` ended, at the node ``tcp_addr``.
+    """The record of a recovery from a lost quorum, performed with ``dsdbd recover`` on the node ``tcp_addr``.
 
-    ``given_up`` are the addresses of the voters that did not answer. They may have made shards with the numbers
-    ``first_shard`` <= n < ``end_shard``, which these metadata do not know; no other shard ever gets one of them.
+    ``given_up`` holds the addresses of the unreachable voters. They may have created shards with IDs in the range
+    ``first_shard`` <= n < ``end_shard`` that this metadata lacks, so those IDs are never assigned again.
     """
 
     at_ns: int
@@ -281,36 +281,36 @@ class Recovery(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class BackupRun(msgspec.Struct, frozen=True, array_like=True):
-    """The newest backup that a node took by itself, by ``[backup]`` of its configuration, and the newest good one."""
+    """The status of the latest scheduled backup (``[backup]`` settings) and of the latest successful one."""
 
     node: str
-    """Uuid of the node."""
+    """The UUID of the node that ran the backup."""
     destination: str
-    """The directory or bucket, as messages show it."""
+    """The directory or bucket, in the form shown in messages."""
     interval_ns: int
     begun_ns: int
     ended_ns: int = 0
-    """0 while it is under way."""
+    """The end time of the backup, or 0 while it is running."""
     problem: str = ""
-    """Why it failed; empty for a good one."""
+    """The reason why the backup failed, or "" if it succeeded."""
     good_ns: int = 0
-    """Begin of the newest good one, which has all points of before; 0 where there was none."""
+    """The start time of the last successful backup, which contains all earlier points; 0 if there is none."""
     read_ns: int = 0
-    """Begin of the newest good one that read back all files, also those of earlier backups."""
+    """The start time of the last successful backup that verified all files, including those of earlier backups."""
 
 
 class RecentResults(msgspec.Struct, frozen=True, array_like=True):
-    """Encoded results of recent requests by request id, so that a repeated request is applied once.
+    """The encoded results of recent requests by request ID, so that a retried request is applied only once.
 
-    The results are in chunks, of which the oldest is dropped as a whole: a change copies only the newest.
-    ``newest_bytes`` is the size of the results in that.
+    Results are grouped in chunks, so that an update copies only the newest chunk and the oldest is evicted as a whole.
+    ``newest_bytes`` is the size of the results in the newest chunk.
     """
 
     chunks: tuple[dict[str, bytes], ...] = ()
     newest_bytes: int = 0
 
     def get(self, request_id: str) -> bytes | None:
-        """The stored result of a request, or None."""
+        """Return the stored result of a request, or None."""
         for chunk in reversed(self.chunks):
             if (found := chunk.get(request_id)) is not None:
                 return found
@@ -321,43 +321,43 @@ class MetaState(msgspec.Struct, frozen=True, array_like=True):
     """The root of the metadata. Lists of nodes are sorted by id, databases and users by creation."""
 
     cluster_id: str = ""
-    """32 hex digits, set by InitCluster and never changed; empty before."""
+    """The cluster ID: 32 hex digits that InitCluster sets once, or "" before that."""
     index: int = 0
     """Raft index of the last applied entry, whether it changed anything or not."""
     max_node_id: int = 0
-    """Highest id given to a meta or data node; no id is used twice."""
+    """The highest ID assigned to any node; IDs are never reused."""
     max_shard_group_id: int = 0
     max_shard_id: int = 0
     meta_nodes: tuple[MetaNode, ...] = ()
     data_nodes: tuple[DataNode, ...] = ()
     tombstones: tuple[Tombstone, ...] = ()
-    """Oldest first, bounded by limits.MAX_TOMBSTONES."""
+    """The removed nodes, oldest first, limited to limits.MAX_TOMBSTONES."""
     databases: dict[str, Database] = {}
     users: dict[str, User] = {}
     recent_results: RecentResults = RecentResults()
     feature_level: int = 0
-    """The rules by which commands are applied (RaiseFeatureLevel)."""
+    """The version of the rules by which commands are applied (RaiseFeatureLevel)."""
     authentication: Authentication = Authentication()
     dropped: tuple[DroppedObject, ...] = ()
     """Objects that UNDROP can restore, oldest drop first; bounded by limits.MAX_DROPPED_OBJECTS and
     MAX_DROPPED_OBJECT_ITEMS."""
     recoveries: tuple[Recovery, ...] = ()
-    """Oldest first. The time of the last one tells its voters from those before (``recovered_ns``)."""
+    """The quorum recoveries, oldest first. The time of the last one distinguishes current from previous voters."""
     query_nodes: tuple[QueryNode, ...] = ()
     backup: BackupRun | None = None
-    """None until a node with ``[backup] destination`` has begun one."""
+    """The latest scheduled backup, or None until a node with ``[backup] destination`` has started one."""
 
     @property
     def nodes(self) -> tuple[Node, ...]:
-        """Every registration; a node with two roles has two."""
+        """All node registrations; a node with two roles appears twice."""
         return (*self.meta_nodes, *self.data_nodes, *self.query_nodes)
 
     @property
     def nodes_by_role(self) -> dict[Role, tuple[Node, ...]]:
-        """The same by the list that each is in."""
+        """The node registrations, grouped by role."""
         return {Role.META: self.meta_nodes, Role.DATA: self.data_nodes, Role.QUERY: self.query_nodes}
 
     @property
     def recovered_ns(self) -> int:
-        """When a lost majority was ended last; 0 where that never happened."""
+        """The time of the last quorum recovery, or 0 if there has been none."""
         return self.recoveries[-1].at_ns if self.recoveries else 0

@@ -1,4 +1,4 @@
-"""An immutable map whose changed copy is cheap: it copies √n entries, not n."""
+"""An immutable map whose updates copy about √n entries instead of n."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ if TYPE_CHECKING:
 V = TypeVar("V")
 
 _FIRST_BUCKETS = 8
-_FILL = 2  # mean bucket size at which the buckets are doubled, in units of their number
+_FILL = 2  # double the buckets when the mean bucket size exceeds this multiple of their count
 
 
 class PersistentMap(msgspec.Struct, Generic[V], frozen=True, array_like=True):
-    """Text keys to values, spread over buckets by CRC-32 of the key, so that every node and every start agrees.
+    """An immutable map with string keys, bucketed by CRC-32 so that its layout is the same on every node.
 
-    The number of buckets follows the square root of the size: a change copies one bucket and the tuple of buckets,
-    about 3·√n references. Equal histories give equal maps; the order of ``items`` is fixed by the keys and the size.
+    The number of buckets grows with the square root of the size. An update copies one bucket and the tuple of buckets,
+    about 3·√n references. The same sequence of updates always produces the same map and iteration order.
     """
 
     size: int = 0
@@ -30,18 +30,18 @@ class PersistentMap(msgspec.Struct, Generic[V], frozen=True, array_like=True):
         return self.size
 
     def get(self, key: str) -> V | None:
-        """The value of ``key``, or None."""
+        """Return the value for ``key``, or None if it is missing."""
         if not self.buckets:
             return None
         return self.buckets[_slot(key, len(self.buckets))].get(key)
 
     def items(self) -> Iterator[tuple[str, V]]:
-        """All entries, bucket after bucket."""
+        """Yield all entries, in bucket order."""
         for bucket in self.buckets:
             yield from bucket.items()
 
     def with_items(self, changes: Mapping[str, V]) -> PersistentMap[V]:
-        """A copy in which ``changes`` are set; buckets that no change touches are shared with this map."""
+        """Return a copy with ``changes`` applied; unaffected buckets are shared with this map."""
         buckets = list(self.buckets) or [{} for _ in range(_FIRST_BUCKETS)]
         copied: set[int] = set()
         size = self.size
@@ -60,7 +60,7 @@ class PersistentMap(msgspec.Struct, Generic[V], frozen=True, array_like=True):
         return PersistentMap(size, tuple(buckets))
 
     def without(self, key: str) -> PersistentMap[V]:
-        """A copy without ``key``, or this map itself where ``key`` is missing. The number of buckets never shrinks."""
+        """Return a copy without ``key``, or this map if ``key`` is missing. The bucket count never shrinks."""
         if self.get(key) is None:
             return self
         slot = _slot(key, len(self.buckets))

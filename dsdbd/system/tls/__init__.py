@@ -1,1 +1,1 @@
-"""TLS: the certificate of a listener for clients, and encrypted connections between nodes."""
+"""TLS support: certificates for client-facing listeners, and encrypted connections between nodes."""

@@ -1,8 +1,8 @@
-"""Opens connections to other nodes, encrypted where ``LinkSecurity`` says so.
+"""Opens connections to other nodes, with encryption if ``LinkSecurity`` requires it.
 
-A connection says by its first bytes what follows: without them a listener could not tell whether a node or a client
-begins a TLS handshake, and the two need different certificates. A node of the first release does not know them and
-closes the connection. It is called again without encryption, unless every node of the cluster knows it.
+A connection starts with a preamble that identifies its purpose. Without it, a listener could not tell whether a TLS
+handshake comes from a node or a client, which need different certificates. A node of the first release closes the
+connection on the TLS preamble, and is then redialed without encryption unless all nodes are known to support it.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ HANDSHAKE_TIMEOUT_S = 10.0
 
 
 class Purpose(enum.Enum):
-    """What a connection carries, with the preambles without and with encryption; plain HTTP has none."""
+    """The protocol of a connection, with its plain and encrypted preambles; plain HTTP has no preamble."""
 
     HTTP = (b"", b"DSDB-NODE/2\r\n")
     RAFT = (b"DSDB-RAFT/1\r\n", b"DSDB-RAFT/2\r\n")
@@ -46,9 +46,9 @@ async def dial(
     security: LinkSecurity,
     timeout_s: float,
 ) -> P:
-    """Connect to a node; the addresses of its name are tried in turn, and together have ``timeout_s``.
+    """Connect to a node, trying each address of its host name in turn within a total of ``timeout_s``.
 
-    Raises OSError, and SecretRefused where another certificate than that of a member answers.
+    Raises OSError, or SecretRefused if the peer's certificate is not a cluster member's.
     """
     found = _numeric(host, port)
     if not found:
@@ -59,7 +59,7 @@ async def dial(
         sock = socket.socket(family, kind, protocol)
         try:
             sock.setblocking(False)
-            # An address that does not answer must leave time for the others.
+            # Split the timeout, so that an unreachable address leaves time for the remaining addresses.
             await _connect_socket(sock, target, timeout_s / len(found))
             return await _begin(sock, host, port, make_protocol, purpose, security)
         except OSError as error:
@@ -74,7 +74,7 @@ async def dial(
 
 
 class NotEncrypted(ConnectionError):
-    """A node broke off the handshake: the first release does so, and one that stops."""
+    """A peer aborted the TLS handshake, because it runs the first release or is shutting down."""
 
 
 async def _begin(
@@ -85,7 +85,7 @@ async def _begin(
     purpose: Purpose,
     security: LinkSecurity,
 ) -> P:
-    """Say what the connection carries, and hand it to its protocol."""
+    """Send the preamble, start TLS if required, and attach the protocol to the socket."""
     loop = asyncio.get_running_loop()
     plain, encrypted = purpose.value
     contexts = await security.contexts() if security.encrypts(f"{host}:{port}") else None
@@ -124,10 +124,10 @@ async def _begin(
 async def _hand_over(
     sock: socket.socket, make_protocol: Callable[[socket.socket], P], **options: Any
 ) -> tuple[asyncio.Transport, P]:
-    """Make a transport for a connected socket.
+    """Create a transport for a connected socket.
 
-    uvloop closes the socket by its number, and does not tell the object where the peer breaks off at once: closing that
-    would close whatever file has got the number since.
+    If the peer disconnects immediately, uvloop closes the descriptor without updating the socket object. The object is
+    then detached, because closing it could close another file that has reused the descriptor.
     """
     loop = asyncio.get_running_loop()
     transport: asyncio.Transport | None = None
@@ -150,7 +150,7 @@ def _foreign(address: str, error: ssl.SSLCertVerificationError, contexts: NodeCo
 
 
 def _numeric(host: str, port: int) -> list[Any]:
-    """What ``getaddrinfo`` finds for an address in numbers, without its thread; empty for a name."""
+    """Resolve a numeric address without using the resolver thread; return an empty list for a host name."""
     try:
         return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
     except socket.gaierror:
@@ -158,12 +158,12 @@ def _numeric(host: str, port: int) -> list[Any]:
 
 
 async def _connect_socket(sock: socket.socket, target: Any, timeout_s: float) -> None:
-    """Connect a socket. Raises OSError, also after the time-out."""
+    """Connect a socket. Raises OSError, which includes TimeoutError."""
     try:
         async with asyncio.timeout(timeout_s):
             await asyncio.get_running_loop().sock_connect(sock, target)
     except TimeoutError:
-        # On a busy machine this process may be the one that is late.
+        # On a busy host, the connection may have succeeded while this process was not scheduled.
         with contextlib.suppress(OSError):
             sock.getpeername()
             return

@@ -1,4 +1,4 @@
-"""What proves a node to others: the cluster's secrets and certificates; and which connections are encrypted."""
+"""The secrets and certificates that authenticate a node, and the rules for encrypting its connections."""
 
 from __future__ import annotations
 
@@ -14,22 +14,23 @@ if TYPE_CHECKING:
     from dsdbd.system.tls.node_certificates import CertificateFiles, NodeContexts
 
 _PLAIN_FOR_S = 30.0
-"""How long a node that does not know encryption is called without it, before it is tried again."""
+"""How long to use plain connections to a node that lacks encryption support before trying TLS again."""
 
 
 class Mode(enum.StrEnum):
-    """Setting of a node, for the connections that it opens. It accepts both kinds."""
+    """A node's encryption mode for outgoing connections. Incoming connections may be plain or encrypted."""
 
     AUTO = "auto"
-    """Encrypted beyond loopback, but to nodes that do not know it."""
+    """Encrypt unless the node is on loopback or the peer does not support encryption."""
     ALWAYS = "always"
     NEVER = "never"
 
 
 class LinkSecurity:
-    """The secrets and the encryption of one node; several threads use it.
+    """The secrets and encryption settings of one node, shared between threads.
 
-    ``secrets``: the first one proves this node, each is accepted. There are several only while the secret is changed.
+    The node authenticates with the first of ``secrets`` and accepts all of them. There are several only during a
+    renewal.
     """
 
     def __init__(
@@ -40,9 +41,10 @@ class LinkSecurity:
         files: CertificateFiles | None = None,
         only_digest: str = "",
     ) -> None:
-        """``on_loopback``: only programs of this machine reach this node. ``files``: certificates to use.
+        """Configure link security.
 
-        ``only_digest``: of the certificate of the only node to talk to, for a node that has no secret yet.
+        ``on_loopback`` means that the node is reachable only from this host. ``files`` are the administrator's
+        certificates. ``only_digest`` pins the certificate of the only peer to trust, for a node that has no secret yet.
         """
         self._only_digest = only_digest
         self._files = files
@@ -55,12 +57,12 @@ class LinkSecurity:
 
     @property
     def secret(self) -> bytes:
-        """The secret that proves this node; empty where it has none."""
+        """The secret with which this node authenticates, or empty if it has none."""
         return self.secrets[0] if self.secrets else b""
 
     @property
     def is_wanted(self) -> bool:
-        """Whether this node encrypts the connections that it opens to nodes that know encryption."""
+        """Whether this node encrypts outgoing connections to peers that support encryption."""
         return self._wanted and bool(self.secrets or self._files or self._only_digest)
 
     @property
@@ -69,17 +71,17 @@ class LinkSecurity:
         return self._files is not None
 
     def follow(self, feature_level: int) -> None:
-        """Take the feature level of the metadata: where every node knows encryption, none is called without it."""
+        """Disable the fallback to plain connections once the feature level shows that all nodes support TLS."""
         if feature_level >= 2:
             self._never_plain = True
 
     def use(self, *secrets: bytes) -> None:
-        """Prove the first of these secrets from now on, and accept a proof of any."""
+        """Authenticate with the first of ``secrets`` from now on, and accept any of them from peers."""
         self.secrets = secrets
         self.renew()
 
     def renew(self) -> None:
-        """Read certificates again for new connections. Raises ConfigError; the old ones stay in use then."""
+        """Reload the certificates for new connections. On ConfigError, the old certificates remain in use."""
         with self._loading:
             if self._contexts is not None:
                 self._contexts = self._load()
@@ -92,7 +94,7 @@ class LinkSecurity:
         return node_certificates.from_secrets(self.secrets) if self.secrets else None
 
     async def contexts(self) -> NodeContexts | None:
-        """The TLS contexts; None where this node has neither secret nor certificates. Raises ConfigError."""
+        """Return the TLS contexts, or None if this node has no secret or certificates. Raises ConfigError."""
         return self._contexts or await asyncio.to_thread(self._loaded)
 
     def _loaded(self) -> NodeContexts | None:
@@ -101,11 +103,11 @@ class LinkSecurity:
             return self._contexts
 
     def encrypts(self, address: str) -> bool:
-        """Whether the next connection to a node is to be encrypted."""
+        """Return True if the next connection to ``address`` should be encrypted."""
         return self.is_wanted and (self._never_plain or self._plain_until_s.get(address, 0.0) <= time.monotonic())
 
     def may_repeat_plain(self, address: str) -> bool:
-        """Note that a node seems not to know encryption; whether it may be called without."""
+        """Record that a peer seems to lack encryption support; return True if a plain retry is allowed."""
         if self._never_plain:
             return False
         self._plain_until_s[address] = time.monotonic() + _PLAIN_FOR_S

@@ -1,8 +1,8 @@
-"""TLS between nodes: contexts whose certificates follow from the cluster's secret, or are the administrator's.
+"""TLS contexts for node-to-node connections, from the cluster secret or the administrator's certificates.
 
-Every node derives the same certificate authority from the secret, so there is nothing to distribute and nothing to
-renew. It signs a certificate for a key of its own, which exists in the memory of the process only. These certificates
-do not end: a machine whose clock is wrong must still reach its cluster, and a changed secret ends them all.
+Every node derives the same certificate authority from the secret, so there is nothing to distribute or renew. Each node
+signs a certificate for its own key, which exists only in process memory. These certificates never expire, because a
+host with a wrong clock must still reach its cluster; changing the secret invalidates them all.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ if TYPE_CHECKING:
 
 _BEGIN = datetime(1970, 1, 1, tzinfo=UTC)
 _NEVER = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
-"""A certificate with this end has none (RFC 5280, section 4.1.2.5)."""
+"""The expiry date that marks a certificate as never expiring (RFC 5280, section 4.1.2.5)."""
 
 
 class CertificateFiles(NamedTuple):
-    """Certificates of the administrator.
+    """The paths of the certificates that the administrator has supplied.
 
-    ``key`` is None where ``certificate`` has it, too, ``authority`` where this machine trusts it already.
+    ``key`` is None if ``certificate`` also contains the key. ``authority`` is None to use the system's trust store.
     """
 
     certificate: Path
@@ -42,10 +42,10 @@ class CertificateFiles(NamedTuple):
 
 
 class NodeContexts(NamedTuple):
-    """The contexts of both ends.
+    """The server and client TLS contexts for node-to-node connections.
 
-    ``digest``: of the certificate that ``server`` shows. ``checks_names``: whether a certificate must name the host
-    that is dialed. ``wanted_digest``: that of the only certificate to accept, which the caller has to compare.
+    ``digest`` is the digest of the certificate that ``server`` presents. ``checks_names`` is True if a certificate must
+    match the dialed host name. ``wanted_digest`` pins the peer's certificate, and the caller must verify it.
     """
 
     server: ssl.SSLContext
@@ -56,9 +56,9 @@ class NodeContexts(NamedTuple):
 
 
 def from_secrets(secrets: Sequence[bytes]) -> NodeContexts:
-    """Contexts that prove the first of the secrets, and accept a proof of any."""
+    """Return TLS contexts that authenticate with the first of ``secrets`` and accept any of them."""
     server, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    client.check_hostname = False  # every holder of the secret may answer for every node
+    client.check_hostname = False  # any holder of the secret is trusted under any host name
     for context in (server, client):
         context.minimum_version = ssl.TLSVersion.TLSv1_3
     authorities = [_authority(secret) for secret in secrets]
@@ -71,7 +71,7 @@ def from_secrets(secrets: Sequence[bytes]) -> NodeContexts:
 
 
 def from_files(files: CertificateFiles) -> NodeContexts:
-    """Contexts with certificates of the administrator. Raises ConfigError."""
+    """Return TLS contexts that use the administrator's certificates. Raises ConfigError."""
     server, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     try:
         server.load_cert_chain(files.certificate, files.key)
@@ -92,7 +92,7 @@ def from_files(files: CertificateFiles) -> NodeContexts:
 
 
 def from_digest(digest: str) -> NodeContexts:
-    """Contexts to call one node of whose certificate only the digest is known (``digest_of``)."""
+    """Return TLS contexts for connecting to a node whose certificate is known only by its digest."""
     client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     client.check_hostname, client.verify_mode = False, ssl.CERT_NONE
     client.minimum_version = ssl.TLSVersion.TLSv1_3
@@ -100,7 +100,7 @@ def from_digest(digest: str) -> NodeContexts:
 
 
 def digest_of(certificate: bytes) -> str:
-    """SHA-256 of a certificate in DER."""
+    """Return the hexadecimal SHA-256 digest of a DER certificate."""
     return hashlib.sha256(certificate).hexdigest()
 
 
@@ -110,19 +110,19 @@ def _authority_key(secret: bytes) -> Ed25519PrivateKey:
     # Loaded here, because a node on loopback needs no certificate.
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-    # Everybody who connects sees the public key, by which he could try out weak secrets: that has to be expensive.
+    # Any client can see the public key and use it to test guessed secrets, so derivation must be expensive.
     seed = hashlib.scrypt(secret, salt=b"dsdb-authority-1", n=1 << 13, r=8, p=1, dklen=32)
     return Ed25519PrivateKey.from_private_bytes(seed)
 
 
 def _authority(secret: bytes) -> tuple[Ed25519PrivateKey, Certificate]:
-    """The same key and certificate on every node: this kind of signature has no randomness."""
+    """Return the authority's key and certificate, which are identical on every node (Ed25519 is deterministic)."""
     key = _authority_key(secret)
     return key, _sign(key, key, serial=1, is_authority=True)
 
 
 def _authority_name(key: Ed25519PrivateKey) -> str:
-    """A name for each authority: OpenSSL finds the one that signed a certificate by that."""
+    """Return a name that is unique to the authority, because OpenSSL looks up a certificate's issuer by name."""
     return f"DSDB cluster {_public_key(key)[:16]}"
 
 
@@ -139,7 +139,7 @@ def _first_digest(pem: Path) -> str:
 
 
 def _node_certificate(authority_key: Ed25519PrivateKey) -> tuple[bytes, str]:
-    """PEM of a new private key and its certificate, and the digest of that."""
+    """Generate a private key and certificate; return both as PEM, and the certificate's digest."""
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
@@ -178,7 +178,7 @@ def _der(certificate: Certificate) -> bytes:
 
 @contextlib.contextmanager
 def _as_file(content: bytes) -> Iterator[str]:
-    """A path to read the content from: OpenSSL takes a private key from files only."""
+    """Yield a temporary path with ``content``, because OpenSSL loads private keys only from files."""
     if hasattr(os, "memfd_create"):
         descriptor = os.memfd_create("certificate")
         try:

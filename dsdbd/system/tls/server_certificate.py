@@ -1,4 +1,4 @@
-"""Reads the TLS certificate of a listener, and when it ends."""
+"""Loads a listener's TLS certificate and reads its expiry time."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ if TYPE_CHECKING:
 
 
 def server_tls(certificate: Path, key: Path | None) -> ssl.SSLContext:
-    """Read a certificate chain and its private key, which the same file has where ``key`` is None.
+    """Return a server TLS context for a certificate chain and its private key. Raises ConfigError.
 
-    Raises ConfigError.
+    If ``key`` is None, the key is read from the certificate file.
     """
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     try:
@@ -31,7 +31,7 @@ def server_tls(certificate: Path, key: Path | None) -> ssl.SSLContext:
 
 
 def valid_until_s(pem: Path) -> int:
-    """When the first certificate of a PEM file ends, in seconds since the epoch. Raises OSError, ValueError."""
+    """Return the expiry of the first certificate in a PEM file, in Unix seconds. Raises OSError, ValueError."""
     # Loaded when it is needed, because most nodes have no certificate.
     from cryptography import x509
 
