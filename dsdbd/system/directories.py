@@ -34,11 +34,13 @@ def refuse_unmounted(directories: Iterable[Path], fstab: Path = _FSTAB) -> None:
         real = directory.resolve()
         for link in (directory, *directory.parents):
             if link.is_symlink() and not link.exists():
-                raise StartError(f"{link} leads to {link.readlink()}, which is not there: mount its disk, or make it")
+                raise StartError(
+                    f"{link} points to {link.readlink()}, which does not exist: mount its disk, or create it"
+                )
         for place in places:
             if real.is_relative_to(place) and not os.path.ismount(place):
                 raise StartError(
-                    f"{directory} belongs on the disk {place}, which {fstab} names and which is not mounted: mount it"
+                    f"{directory} belongs on {place}, which is listed in {fstab} but not mounted: mount it"
                 )
 
 
@@ -74,23 +76,23 @@ def refusal(error: BaseException, directories: Collection[Path]) -> StartError |
 
 def _refused(path: Path, own: Path, directories: Iterable[Path], number: int) -> StartError:
     if number in FULL_ERRNOS:
-        return StorageFull(f"there is no space for {path}: free some, or allow more files (df -h, df -i)")
+        return StorageFull(f"there is no space for {path}: free disk space or inodes (df -h, df -i)")
     if number == errno.EROFS:
         return StartError(
-            f"{path} can only be read: mount its disk for writing, or let the service write there, under systemd with "
-            "ReadWritePaths= in `systemctl edit`"
+            f"{path} is read-only: mount its disk read-write, or give the service write access, under systemd "
+            "with ReadWritePaths= in `systemctl edit`"
         )
     account = _account()
     closed = next((one for one in reversed(own.parents) if one.exists() and not os.access(one, os.X_OK)), None)
     if closed is not None:
-        what_to_do = f"let it enter {closed}"
+        what_to_do = f"give it access to {closed}"
     elif os.access(own, os.F_OK):
         # If root started the daemon by hand, its files are in all directories.
         places = " ".join(shlex.quote(str(one)) for one in directories if os.access(one, os.F_OK))
-        what_to_do = f"what is there may have been made by another account: chown -R {account}: {places}"
+        what_to_do = f"the files may have been created by another account: chown -R {account}: {places}"
     else:
-        what_to_do = f"make the directory for it: install -d -o {account} {path}"
-    return StartError(f"the account {account} may not use {path}; {what_to_do}")
+        what_to_do = f"create the directory: install -d -o {account} {path}"
+    return StartError(f"the account {account} cannot access {path}; {what_to_do}")
 
 
 def lock_until_exit(directory: Path) -> None:

@@ -72,10 +72,13 @@ class Disk(NamedTuple):
         where, left = ", ".join(map(str, self.directories)), _size(self.space.free)
         if self.is_short:
             return (
-                f"the disk of {where} has {left} left, and {_size(self.reserve)} are kept for deletions: points are "
-                "refused until there is more; enlarge the disk, or drop or delete what is not needed"
+                f"the disk of {where} has {left} left, and {_size(self.reserve)} are reserved for deletes: writes "
+                "are rejected until space is freed; enlarge the disk, or drop or delete data that is not needed"
             )
-        return f"the disk of {where} has {left} left; below {_size(self.reserve)} points are refused: make space before"
+        return (
+            f"the disk of {where} has {left} left; below {_size(self.reserve)} writes are rejected: free space "
+            "before then"
+        )
 
 
 class Disks:
@@ -121,7 +124,7 @@ class Disks:
         self.refresh()
         if self._take(size_bytes, names):
             return ""
-        return "; ".join(self.problems(*names)) or f"{_size(size_bytes)} of points do not fit on the disk any more"
+        return "; ".join(self.problems(*names)) or f"there is not enough disk space for {_size(size_bytes)} of points"
 
     def _take(self, size_bytes: int, names: tuple[str, ...]) -> bool:
         # A disk that has not been measured yet rejects nothing. The last write before the limit may use half of the

@@ -40,8 +40,8 @@ def resolve(address: str, host: str, port: int) -> list[ListenAddress]:
         found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except socket.gaierror as error:
         raise AddressError(
-            f"cannot listen on {address}: the name {host!r} does not resolve ({error.strerror}). "
-            "Add it to /etc/hosts or the name service, or configure an address of this machine."
+            f"cannot listen on {address}: the name {host!r} does not resolve ({error.strerror}). Add it to "
+            "/etc/hosts or DNS, or configure an address of this host."
         ) from error
     hosts = [str(entry[4][0]) for entry in sorted(found, key=lambda entry: entry[0] != socket.AF_INET)]
     is_local = all(ipaddress.ip_address(one.partition("%")[0]).is_loopback for one in hosts)
@@ -73,7 +73,7 @@ def bind_error(address: str, port: int, error: OSError, kind: socket.SocketKind 
     if error.errno == errno.EADDRINUSE:
         flags = "-ltnp" if kind == socket.SOCK_STREAM else "-lunp"
         return (
-            f"cannot listen on {address}: the port is in use. Stop the program that has it "
-            f"(ss {flags} 'sport = :{port}' names it), or configure another port."
+            f"cannot listen on {address}: the port is in use. Stop the process that is using it (ss {flags} "
+            f"'sport = :{port}' shows it), or configure another port."
         )
     return f"cannot listen on {address}: {error.strerror}"

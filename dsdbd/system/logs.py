@@ -130,7 +130,7 @@ def _choose(environ: Mapping[str, str], name: str, allowed: tuple[str, ...]) -> 
     chosen = unquoted(environ.get(name, "")).lower()
     if chosen and chosen not in allowed:
         raise ConfigError(
-            f"environment variable {name} = {environ[name]!r}: unknown value; it is one of {', '.join(allowed)}"
+            f"environment variable {name} = {environ[name]!r}: unknown value; must be one of {', '.join(allowed)}"
         )
     return chosen
 

@@ -101,7 +101,8 @@ class PidFile:
                 temporary.unlink(missing_ok=True)
         except OSError as error:
             raise StartError(
-                f"cannot write the pid file {self._path}: {error.strerror}; give -pidfile a path this user may write"
+                f"cannot write the pid file {self._path}: {error.strerror}; set -pidfile to a path that this user "
+                "can write to"
             ) from error
         self._fd = fd
         return self
@@ -140,8 +141,8 @@ class PidFile:
             if not _lock_soon(old_fd):
                 holder = os.pread(old_fd, 32, 0).decode(errors="replace").strip() or "unknown"
                 raise StartError(
-                    f"a running daemon with process id {holder} holds the pid file {self._path}; "
-                    "stop it first, or give this one another -pidfile"
+                    f"a running daemon with process id {holder} holds the pid file {self._path}; stop it first, "
+                    "or use a different -pidfile"
                 )
             if not _same_file(old_fd, self._path):
                 return False

@@ -126,17 +126,17 @@ def lost_settings(environ: Mapping[str, str]) -> Iterator[str]:
         if not value or re.search(r"[$`\\]", value):
             continue  # only the shell can evaluate this value
         if name in given and name in _OPTIONS and _loses_options(given[name][1], value):
-            yield f"{path}:{given[name][0]}: line {number} replaces {name}; write all options into one line"
+            yield f"{path}:{given[name][0]}: line {number} replaces {name}; put all options on one line"
         given[name] = number, value
     for name, (number, value) in given.items():
         if name in _OPTIONS and environ.get(name, "").split() != value.split():
-            yield f'{path}:{number}: {name} is not read as it was meant; write {name}="{value}"'
+            yield f'{path}:{number}: {name} was not parsed as intended; write {name}="{value}"'
         elif name not in _OPTIONS and _FLAG.match(value):
-            yield f'{path}:{number}: nothing reads {name}; write {_OPTIONS[0]}="{value}"'
+            yield f'{path}:{number}: {name} is not used; write {_OPTIONS[0]}="{value}"'
         elif name.startswith(("DSDB_", "INFLUXDB_")) and environ.get(name, "").split() != value.split():
             yield (
-                f'{path}:{number}: {name} is not read as it was meant; write {name}="value", in straight quotes and '
-                "without blanks around the equals sign"
+                f'{path}:{number}: {name} was not parsed as intended; write {name}="value", in straight quotes '
+                "and without spaces around the equals sign"
             )
 
 

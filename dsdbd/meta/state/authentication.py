@@ -45,15 +45,16 @@ def problems(state: MetaState) -> list[str]:
         return []
     named = ", ".join(off)
     if present.required:
-        end = "at every node" if present.nodes else "again after a restart with true"
+        end = "on every node" if present.nodes else "again after a restart with true"
         text = (
-            f"[http] auth-enabled is false at {named}, but authentication is enabled in this cluster, so clients log "
-            f"in there, too. Set it to true there; to disable authentication, set it to false {end}"
+            f"[http] auth-enabled is false on {named}, but authentication is enabled in this cluster, so clients "
+            f"must also authenticate there. Set it to true there; to disable authentication, set it to false {end}"
         )
     else:
         text = (
-            f"authentication is disabled at {named} and enabled at other nodes: there, every client reads and changes "
-            "the whole cluster without a password. Set [http] auth-enabled = true there and restart the node"
+            f"authentication is disabled on {named} but enabled on other nodes: any client that connects there "
+            "can read and modify the whole cluster without a password. Set [http] auth-enabled = true there and "
+            "restart the node"
         )
     return [text]
 

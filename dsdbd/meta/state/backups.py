@@ -66,9 +66,14 @@ def problems(state: MetaState, now_ns: int) -> list[str]:
     if run is None:
         return []
     if run.problem:
-        return [f"the last backup, by {_address(state, run.node)}, failed: {run.problem}. It is tried again by itself"]
+        return [
+            (
+                f"the last backup, by {_address(state, run.node)}, failed: {run.problem}. It will be retried "
+                "automatically"
+            )
+        ]
     if run.good_ns and now_ns > run.good_ns + _LATE * run.interval_ns:
-        age = f"the last good backup to {run.destination} is {(now_ns - run.good_ns) // _HOUR_NS} hours old"
+        age = f"the last successful backup to {run.destination} is {(now_ns - run.good_ns) // _HOUR_NS} hours old"
         return [f"{age}: start {_address(state, run.node)} or another node with [backup] destination"]
     return []
 

@@ -54,7 +54,7 @@ async def dial(
     if not found:
         async with asyncio.timeout(timeout_s):
             found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    failure = OSError("the name has no address")
+    failure = OSError("the name does not resolve to any address")
     for family, kind, protocol, _, target in found:
         sock = socket.socket(family, kind, protocol)
         try:
@@ -108,16 +108,15 @@ async def _begin(
         raise SecretRefused(_foreign(f"{host}:{port}", error, contexts)) from error
     except (ssl.SSLError, ConnectionError) as error:
         raise NotEncrypted(
-            "it broke off the TLS handshake: it stops, or cannot encrypt: install the version of the members on it"
+            "the node aborted the TLS handshake: it is shutting down or does not support encryption; in that "
+            "case, install the version that the members run"
         ) from error
     transport, protocol = made
     if contexts.wanted_digest:
         certificate = transport.get_extra_info("ssl_object").getpeercert(binary_form=True)
         if digest_of(certificate or b"") != contexts.wanted_digest:
             transport.abort()
-            raise SecretRefused(
-                f"{host}:{port} is not the node that has made the invitation, or it has restarted since"
-            )
+            raise SecretRefused(f"{host}:{port} is not the node that issued the invitation, or it has restarted since")
     return protocol
 
 
@@ -140,13 +139,13 @@ async def _hand_over(
 
 
 def _foreign(address: str, error: ssl.SSLCertVerificationError, contexts: NodeContexts) -> str:
-    found = f"{address} proves itself with a foreign certificate ({error.verify_message})"
+    found = f"{address} presented an untrusted certificate ({error.verify_message})"
     if contexts.checks_names:
         return (
-            f"{found}: its [cluster] encryption-certificate must name the host {address.rpartition(':')[0]} and be "
-            "signed by the authority that this node's encryption-authority has"
+            f"{found}: its [cluster] encryption-certificate must be issued for the host "
+            f"{address.rpartition(':')[0]} and be signed by the authority in this node's encryption-authority"
         )
-    return f"{found}: it has another cluster secret than this node, or is not a DSDB node. {INVITATION_ADVICE}"
+    return f"{found}: it has a different cluster secret from this node, or is not a DSDB node. {INVITATION_ADVICE}"
 
 
 def _numeric(host: str, port: int) -> list[Any]:

@@ -83,7 +83,7 @@ def from_files(files: CertificateFiles) -> NodeContexts:
         named = ", ".join(str(path) for path in files if path is not None)
         raise ConfigError(
             f"cannot use the certificates for connections between nodes: {named} must hold the node's chain, its "
-            f"private key and the authority as PEM text; OpenSSL says {error.reason or error}"
+            f"private key and the authority in PEM format; OpenSSL reports {error.reason or error}"
         ) from error
     except OSError as error:
         named = ", ".join(str(path) for path in files if path is not None and not os.access(path, os.R_OK))

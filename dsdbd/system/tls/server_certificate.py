@@ -22,8 +22,8 @@ def server_tls(certificate: Path, key: Path | None) -> ssl.SSLContext:
     except ssl.SSLError as error:
         files = f"{certificate} and {key}" if key else f"{certificate}"
         raise ConfigError(
-            f"cannot use the certificate: {files} must hold the certificate chain and its private key as PEM text; "
-            f"OpenSSL says {error.reason or error}"
+            f"cannot use the certificate: {files} must hold the certificate chain and its private key in PEM "
+            f"format; OpenSSL reports {error.reason or error}"
         ) from error
     except OSError as error:
         raise ConfigError(f"cannot read the certificate {certificate} or its key: {error.strerror}") from error
