@@ -54,7 +54,7 @@ groups:
         annotations:
           summary: DSDB node {{ $labels.instance }} is not receiving metadata changes
           description: The node's metadata is minutes behind, so it may reject writes to new databases. Check its log.
-          runbook: docs/guides/troubleshoot.md#what-a-check-means
+          runbook: docs/guides/troubleshoot.md#health-checks
 
       - alert: DSDBWritesFail
         expr: |
@@ -90,7 +90,7 @@ groups:
         annotations:
           summary: "{{ $value }} shards of the DSDB cluster {{ $labels.job }} have no reachable replica"
           description: The shards cannot be read. dsdb status lists them and the nodes that are down.
-          runbook: docs/guides/troubleshoot.md#what-a-check-means
+          runbook: docs/guides/troubleshoot.md#health-checks
 
       - alert: DSDBShardsUnderreplicated
         expr: max by (job) (dsdb_cluster_shards_underreplicated) > 0
@@ -100,7 +100,7 @@ groups:
         annotations:
           summary: "{{ $value }} shards of the DSDB cluster {{ $labels.job }} are under-replicated"
           description: Another failure may make them unavailable. Start the nodes that are down, or replace them.
-          runbook: docs/guides/add-and-replace-nodes.md#replace-a-node-that-is-lost
+          runbook: docs/guides/add-and-replace-nodes.md#replace-a-lost-node
 
       - alert: DSDBHintsFull
         expr: dsdb_hints_bytes / on (job, instance) group_left () dsdb_hints_max_bytes > 0.7
@@ -140,7 +140,7 @@ groups:
         annotations:
           summary: A disk of DSDB node {{ $labels.instance }} is full
           description: The node rejects writes until space is freed. DROP and DELETE still work.
-          runbook: docs/guides/disks.md#full
+          runbook: docs/guides/disks.md#full-disk
 
       - alert: DSDBDiskFillsUp
         # Disks that are more than half empty are ignored, because there is time to wait for a better forecast.
@@ -155,7 +155,7 @@ groups:
         annotations:
           summary: A disk of DSDB node {{ $labels.instance }} will be full within four days
           description: This is based on the trend of the last six hours. A node with a full disk rejects writes.
-          runbook: docs/guides/disks.md#full
+          runbook: docs/guides/disks.md#full-disk
 
       - alert: DSDBLoopLag
         expr: dsdb_loop_lag_seconds > 1
@@ -201,7 +201,7 @@ groups:
         annotations:
           summary: "DSDB node {{ $labels.instance }} has a failing health check: {{ $labels.check }}"
           description: See /health or dsdb status for a description of the problem.
-          runbook: docs/guides/troubleshoot.md#what-a-check-means
+          runbook: docs/guides/troubleshoot.md#health-checks
 
       - alert: DSDBCertificateEnds
         expr: dsdb_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -222,4 +222,4 @@ groups:
         annotations:
           summary: The last backup of the DSDB cluster {{ $labels.job }} is {{ $value | humanizeDuration }} old
           description: Check the output of dsdb backup on the host that runs it.
-          runbook: docs/guides/back-up-and-restore.md#when-it-fails
+          runbook: docs/guides/back-up-and-restore.md#troubleshooting
