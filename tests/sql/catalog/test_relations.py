@@ -54,7 +54,7 @@ def test_the_number_of_a_table_does_not_depend_on_the_others() -> None:
 
 def test_the_manual_names_the_relations_that_have_rows() -> None:
     manual = (Path(__file__).parents[3] / "docs/reference/sql.md").read_text()
-    table = manual.partition("| relation | rows |")[2].partition("\n\n")[0]
+    table = manual.partition("| Relation | Rows |")[2].partition("\n\n")[0]
     named = {name for row in table.splitlines()[2:] for name in re.findall(r"`([\w.]+)`", row.split("|")[1])}
     assert {name.rpartition(".")[2] for name in named} == {
         name for name in (*FIXED, *OF_SESSION) if not name.startswith("dsdb_")
