@@ -1,7 +1,7 @@
-"""Accepts the loss of a disk: this node gives up its ownership of every shard that has another owner.
+"""Handles an accepted disk loss: this node gives up ownership of every shard that has another owner.
 
-The cluster then assigns new replicas, which are complete before they are read. Nothing is deleted here. The files that
-are left stay on the disk until an owner has pulled their rows (``replication.transfer``). Every step may be repeated
+The cluster then assigns new replicas, which are not read until they are complete. Nothing is deleted here: the
+remaining files are kept until an owner has pulled their rows (``replication.transfer``). Every step can be repeated
 after a crash.
 """
 
