@@ -412,10 +412,11 @@ class Admission:
                 else ""
             )
             raise MetaRefused(
-                f'{error.message}: data node {data.id} has their only copy. "dsdb node remove {data.id}" moves it to '
-                "another node first, if this node is running. If it cannot start, keep its data directory, use FORCE, "
-                'and load the points with "sudo dsdb import DIRECTORY". Without that directory or a backup, FORCE '
-                f"loses them, unless the handover check of /health lists an older copy on another node.{kept}"
+                f'{error.message}: data node {data.id} has the only replica of these shards. "dsdb node remove '
+                f'{data.id}" moves them to another node first, if this node is running. If it cannot start, keep '
+                'its data directory, use FORCE, and load the points with "sudo dsdb import DIRECTORY". Without '
+                "that directory or a backup, FORCE loses them, unless the handover check of /health lists an "
+                f"older copy on another node.{kept}"
             ) from error
         log.info("data node dropped", id=data.id, address=data.tcp_addr, force=force, value=str(result.value))
 
