@@ -1,31 +1,37 @@
-# Everything starts from Python >= 3.11, pip and make: `make run` and `make test`.
+# `make run` and `make test` need only Python 3.11 or newer, pip and make.
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.stamp
 
-.PHONY: help setup run test check fast lint types layers reference soak fault bench format deb clean
+.PHONY: help setup run test check fast lint types layers reference soak fault bench docs format deb clean
 
 help:            ## list the targets
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 16
 
-# With a C++ compiler and Python's headers it also builds the compiled modules, again after each change of its sources.
-# All modules are compiled: each start would do it again where the environment forbids Python to keep the result.
+# If a C++ compiler and the Python headers are installed, this also builds the native extensions.
+# Bytecode is compiled in advance, because an environment that forbids caching it would slow down every startup.
 $(STAMP): pyproject.toml setup.py constraints.txt $(shell find dsdbd -name '*.pyx' -o -name '*.hpp')
-	$(PYTHON) -m venv --without-pip $(VENV)
-	$(PYTHON) -m pip --python $(BIN)/python install --quiet --constraint constraints.txt --editable '.[dev]'
-	$(BIN)/python -m compileall -q -j 0 dsdbd dsdb_cli dsdb_tools
+	@echo "Installing DSDB and its dependencies into $(VENV). This takes a few minutes."
+	@$(PYTHON) -m venv --without-pip $(VENV)
+	@$(PYTHON) -m pip --python $(BIN)/python install --quiet --constraint constraints.txt --editable '.[dev]'
+	@$(BIN)/python -m compileall -q -j 0 dsdbd dsdb_cli dsdb_tools
 	@touch $@
 
-# The new environment gets its packages from the pip that is there, so that nothing but Python, pip and make is needed.
-setup: $(STAMP)  ## make .venv with dsdbd and dsdb in it
+# The virtual environment is filled by the system's pip, so the ensurepip module is not required.
+setup: $(STAMP)  ## create .venv with the dsdbd and dsdb commands
 
-run: setup       ## one node, data under ./var, on http://localhost:8088
+# For the full log, use `DSDB_LOG_LEVEL=info make run`.
+run: setup       ## run one node on http://localhost:8088, with its data in ./var
+	@$(BIN)/python packaging/announce.py http://localhost:8088/ $$$$ & \
 	DSDB_META_DIR=$(CURDIR)/var/meta DSDB_DATA_DIR=$(CURDIR)/var/data \
 	DSDB_DATA_WAL_DIR=$(CURDIR)/var/wal DSDB_HINTED_HANDOFF_DIR=$(CURDIR)/var/hh \
 	DSDB_BIND_ADDRESS=localhost:8088 DSDB_META_BIND_ADDRESS=localhost:8088 \
 	DSDB_META_HTTP_BIND_ADDRESS=localhost:8091 DSDB_HTTP_BIND_ADDRESS=localhost:8088 \
-	$(BIN)/dsdbd
+	DSDB_LOGGING_LEVEL=$${DSDB_LOGGING_LEVEL:-warning} exec $(BIN)/dsdbd
+
+docs: setup      ## build the manual as a website in build/site; fails on a broken link
+	$(BIN)/zensical build --clean --strict
 
 lint: setup
 	$(BIN)/ruff check .
@@ -38,9 +44,9 @@ types: setup
 layers: setup
 	$(BIN)/lint-imports
 
-# ROOM limits `make test` and `make fast` to the tests of one part: ROOM=storage, ROOM=storage/index.
-ROOM ?=
-TESTS = $(if $(ROOM),$(or $(wildcard tests/$(ROOM) tests/live/$(ROOM)),$(error there are no tests of $(ROOM))))
+# PACKAGE limits `make test` and `make fast` to the tests of one package, for example PACKAGE=storage/index.
+PACKAGE ?= $(ROOM)
+TESTS = $(if $(PACKAGE),$(or $(wildcard tests/$(PACKAGE) tests/live/$(PACKAGE)),$(error no tests found for $(PACKAGE))))
 
 # A fifth of the examples of property tests. The tests' compiled form is kept, whatever the environment says.
 fast: setup
@@ -54,8 +60,8 @@ test: lint layers        ## everything that has to pass, about half an hour on t
 	$(BIN)/pytest -n 2 --hypothesis-profile=quick $(TESTS); tests=$$?; \
 	wait $$types && exit $$tests
 
-# SEED and N choose the statements.
-reference: setup ## the whole table and random statements beside an influxd: make reference SEED=7 N=5000
+# SEED and N select the random statements.
+reference: setup ## compare InfluxQL results with a real InfluxDB: make reference SEED=7 N=5000
 	$(BIN)/python -m tests.reference --seed $(or $(SEED),1) --count $(or $(N),2000)
 
 # Without SEED, every run uses new seeds.
@@ -63,11 +69,11 @@ soak: setup      ## test the manual on the package, then search for bugs with ra
 	$(BIN)/pytest -x tests/packaging/manual/full.py tests/packaging/manual/nodes_per_host.py; manual=$$?; \
 	$(BIN)/python -m tests.soak --minutes $(or $(MINUTES),30) $(if $(SEED),--seed $(SEED)) && exit $$manual
 
-# SEED chooses the faults. Needs root, iproute2 and iptables. docs/development/fault-campaign.md says what is done and checked.
-fault: setup     ## break nodes for a while and check what they hold: make fault MINUTES=40 SEED=7
+# SEED selects the faults. Requires root, iproute2 and iptables. See docs/development/fault-campaign.md.
+fault: setup     ## inject faults into a cluster and verify its data: make fault MINUTES=40 SEED=7
 	$(BIN)/python -m tests.fault --minutes $(or $(MINUTES),40) --seed $(or $(SEED),1) --nodes $(or $(NODES),3)
 
-bench: setup     ## measure everything, beside InfluxDB and VictoriaMetrics; nothing else should run meanwhile
+bench: setup     ## run the benchmarks against InfluxDB and VictoriaMetrics; needs an idle host
 	$(PYTHON) -m pip --python $(BIN)/python install --quiet --constraint constraints.txt --editable '.[dev,bench]'
 	$(BIN)/python -m benchmarks.live
 	$(BIN)/python -m benchmarks.meta_commit
@@ -81,8 +87,9 @@ bench: setup     ## measure everything, beside InfluxDB and VictoriaMetrics; not
 	$(BIN)/python -m benchmarks.prometheus
 	$(BIN)/python -m benchmarks.cardinality
 	$(BIN)/python -m benchmarks.page
+	$(BIN)/python -m benchmarks.sql
 
-format: setup    ## rewrite the code in the project's format
+format: setup    ## format the code and apply safe lint fixes
 	$(BIN)/ruff check --fix-only --quiet .
 	$(BIN)/ruff format .
 
@@ -90,4 +97,4 @@ deb: setup       ## build dist/dsdb_VERSION_ARCH.deb
 	packaging/deb/build.sh
 
 clean:
-	rm -rf build dist *.egg-info $(VENV) .mypy_cache .ruff_cache .pytest_cache
+	rm -rf build dist *.egg-info $(VENV) .mypy_cache .ruff_cache .pytest_cache .cache

@@ -52,7 +52,7 @@ def recipe_of_run() -> str:
     lines = subprocess.run(
         ["make", "--dry-run", "--no-print-directory", "run"], cwd=REPOSITORY, capture_output=True, text=True, check=True
     ).stdout
-    start = lines.find("DSDB_META_DIR=")
+    start = lines.find(".venv/bin/python packaging/announce.py")
     assert start >= 0, lines
     return lines[start:]
 
@@ -83,7 +83,7 @@ class Tour:
         is_demo = "demo" in step.command
         script = self.own(step.command if is_demo else recipe_of_run())
         script = script.replace(f"{REPOSITORY}/var", str(self.directory))
-        with (self.directory / "terminal.log").open("ab") as log:
+        with (self.directory / "terminal.log").open("wb") as log:
             self.terminal = subprocess.Popen(
                 ["bash", "-c", script],
                 cwd=REPOSITORY,
@@ -100,8 +100,7 @@ class Tour:
                 start_new_session=True,
             )
         self.wait_ready(self.base + (200 if is_demo else 0))
-        if is_demo:
-            self.wait_text("Ctrl-C ends the cluster")
+        self.wait_text("Ctrl-C" if is_demo else f"Open http://localhost:{self.base}/\n")
 
     def wait_ready(self, port: int) -> None:
         deadline_s = time.monotonic() + READY_TIMEOUT_S
