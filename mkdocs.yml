@@ -1,0 +1,77 @@
+# Configuration of the manual's website. `make docs` builds it into build/site with Zensical.
+site_name: DSDB
+site_description: A clustered time series database that is compatible with InfluxDB 1.x
+site_dir: build/site
+use_directory_urls: false  # links also work if the pages are opened as local files
+
+theme:
+  font: false  # do not load fonts from a third party
+  features:
+    - content.code.copy
+    - navigation.indexes
+    - navigation.sections
+    - search.highlight
+
+nav:
+  - Overview: README.md
+  - Getting started:
+      - getting-started/quick-start.md
+      - getting-started/install.md
+      - getting-started/form-a-cluster.md
+      - getting-started/clients.md
+      - getting-started/web-ui.md
+  - Concepts:
+      - concepts/overview.md
+      - concepts/schema-design.md
+      - concepts/replication.md
+      - concepts/guarantees.md
+      - concepts/background-jobs.md
+      - concepts/comparison.md
+  - Guides:
+      - Load and export data:
+          - guides/migrate-from-influxdb.md
+          - guides/import-tables.md
+          - guides/import-report.md
+          - guides/collect-from-agents.md
+          - guides/export.md
+      - Query data:
+          - guides/sql.md
+          - guides/python.md
+          - guides/spark.md
+          - guides/slow-queries.md
+      - Run a cluster:
+          - guides/sizing.md
+          - guides/retention-and-downsampling.md
+          - guides/high-availability.md
+          - guides/add-and-replace-nodes.md
+          - guides/nodes-per-host.md
+          - guides/security.md
+          - guides/monitor.md
+          - guides/back-up-and-restore.md
+          - guides/upgrade.md
+      - Recover from failures:
+          - guides/troubleshoot.md
+          - guides/disks.md
+          - guides/undo-a-drop.md
+          - guides/recover-data.md
+  - Reference:
+      - reference/config.md
+      - reference/daemon.md
+      - reference/cli.md
+      - reference/http.md
+      - reference/influxql.md
+      - reference/sql.md
+      - reference/metrics.md
+      - reference/statistics.md
+      - reference/log.md
+      - reference/limits.md
+      - benchmarks.md
+      - File formats:
+          - format/segment.md
+          - format/wal.md
+          - format/backup.md
+  - Development:
+      - development/README.md
+      - development/architecture.md
+      - development/fault-campaign.md
+      - adr/README.md
