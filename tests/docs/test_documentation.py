@@ -131,7 +131,7 @@ def test_the_drawing_of_the_packages_matches_the_import_contract() -> None:
     (contract,) = [
         contract
         for contract in tomllib.loads(page("pyproject.toml"))["tool"]["importlinter"]["contracts"]
-        if contract["name"].startswith("floors")
+        if contract["name"] == "layers of dsdbd"
     ]
     drawing = section(page("docs/development/architecture.md"), "Packages").split("```")[1]
     drawn = [re.split(r"\s{2,}", line)[0] for line in drawing.strip().splitlines()]
